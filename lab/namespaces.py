@@ -67,7 +67,8 @@ def _netem_command(namespace: str, interface: str, link: Link) -> tuple[str, ...
     """Return the ``tc`` command that shapes an interface. The queue limit is larger than any load here needs."""
     shape = ["delay", f"{link.delay * 1e6:.0f}us", f"{link.jitter * 1e6:.0f}us"] if link.delay else []
     loss = ["loss", f"{link.loss:.4%}"] if link.loss else []
-    netem = ("root", "netem", "limit", "100000", *shape, *loss)
+    rate = ["rate", f"{link.bandwidth * 8:.0f}bit"] if link.bandwidth else []
+    netem = ("root", "netem", "limit", "100000", *shape, *loss, *rate)
     return ("tc", "-n", namespace, "qdisc", "replace", "dev", interface, *netem)
 
 
@@ -146,7 +147,7 @@ class Namespaces:
         shapes = {replace(link, cut=False) for link in links.values()}
         if len(shapes) > 1:
             raise RuntimeError(
-                "with -netem, all links must have the same delay and loss. Omit -netem to set them per link"
+                "with -netem, all links must have the same delay, loss and bandwidth. Omit -netem to set them per link"
             )
         for link in shapes - {self._link}:
             for node in range(self._nodes):

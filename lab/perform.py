@@ -16,6 +16,7 @@ from .experiments.collecting import CONTEXT_ROWS, collect
 from .experiments.conditions import ActiveStatement, Conditions
 from .experiments.experiment import Clients, Experiment, Statement
 from .experiments.run import Fault, Firing, Period, Run
+from .experiments.statements import LINK_KEYWORDS
 from .experiments.vocabulary import ACTIONS
 from .shape import Link
 
@@ -263,9 +264,14 @@ class _ExperimentRunner:
         now = self._time() - self._began
         active = self._conditions.active
         for statement in [statement for statement in self._since if statement not in active]:
-            if (since := self._since.pop(statement)) is not None:
-                links = self._conditions.pairs(statement) if statement.statement.about in ("partition", "drop") else ()
-                self._run.faults.append(Fault(since, now, statement.text, tuple(links)))
+            since, keyword = self._since.pop(statement), statement.statement.about
+            links = tuple(self._conditions.pairs(statement)) if keyword in LINK_KEYWORDS else ()
+            if since is not None:
+                self._run.faults.append(Fault(since, now, statement.text, links * (keyword in ("partition", "drop"))))
+            if keyword == "disk-delay":
+                links = tuple((node, node) for node in (statement.groups or (self._experiment.nodes,))[0])
+            if links:
+                self._run.conditions.append(Fault(since or 0.0, now, statement.text, links))
         for statement in active:
             self._since.setdefault(statement, now)
 
@@ -291,7 +297,7 @@ class _ExperimentRunner:
                 node = nodes[number % len(nodes)]
                 reader_id = _FIRST_READER_ID + self._readers
                 readers[node].append(Readers(reader_id, reader_id, clients.pause, written))
-                run.reading.append(Period(now, self._experiment.end, reader_id, reader_id, 0, clients.pause))
+                run.reading.append(Period(now, self._experiment.end, reader_id, reader_id, 0, clients.pause, node=node))
                 self._readers += 1
         await self._system.set_clients(writers, readers)
 

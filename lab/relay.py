@@ -5,12 +5,11 @@
 A route consists of the relay's listen address, the upstream address, and the numbers of the two nodes that it connects.
 The relay prints ``ready`` when it is listening, and exits at the end of its standard input.
 
-Each line of input changes links: ``[[0, 1, 0.0005, 0, 0, false]]`` is the link from node 0 to node 1, with the fields
-of ``Link``. If all nodes of a product reach a node at the same address, the source node of the route is -1. ``{"4711":
-0}`` then declares that process 4711 is node 0, so that the relay can attribute its connections.
+Each line of input changes links: ``[[0, 1, 0.0005, 0, 0, false, 0]]`` is the link from node 0 to node 1, with the
+fields of ``Link``. If all nodes of a product reach a node at the same address, the source node of the route is -1.
+``{"4711": 0}`` then declares that process 4711 is node 0, so that the relay can attribute its connections.
 
-Bandwidth is unlimited. The relay itself adds about 0.1 ms per round trip, which the measurements include, and uses some
-CPU.
+The relay itself adds about 0.1 ms per round trip, which the measurements include, and uses some CPU.
 """
 
 from __future__ import annotations
@@ -22,16 +21,18 @@ import selectors
 import sys
 from collections import defaultdict, deque
 from collections.abc import Mapping
+from dataclasses import astuple
 from functools import partial
 from math import inf
 
 from .shape import Link, Pair
 from .sockets import Receiver, find_owner
 from .tcp_model import ACK_TIMEOUT_SECONDS, TcpModel
+from .throttle import Throttle
 
 Route = tuple[str, int, str, int, int, int]
 
-_MAX_BUFFERED_BYTES = 4 << 20  # buffered on a cut link before the sender is blocked
+_MAX_BUFFERED_BYTES = 4 << 20  # buffered on a cut or slow link before the sender is blocked
 
 
 class Endpoint(Receiver):
@@ -40,10 +41,12 @@ class Endpoint(Receiver):
     def __init__(self, line: TcpModel, open: set[Endpoint]) -> None:
         super().__init__()
         self.line = line
+        self._throttle = Throttle(line.link)
         self._open = open
         self._loop = asyncio.get_running_loop()
         self._transport: asyncio.Transport | None = None
         self._buffered: deque[bytes] = deque()  # data sent while the link is cut
+        self._is_congested = False
         self._other: Endpoint | None = None
         self.port: asyncio.Future[int] = self._loop.create_future()
         """The port of the process connected to this side."""
@@ -70,6 +73,7 @@ class Endpoint(Receiver):
     def move(self, link: Link, acks_blocked: bool, open: set[Endpoint]) -> None:
         """Reassign this side to another link, before any data has been sent."""
         self.line.change(link, acks_blocked, self._loop.time())
+        self._throttle.change(link)
         self._open.discard(self)
         self._open = open
         open.add(self)
@@ -78,7 +82,7 @@ class Endpoint(Receiver):
         """Schedule the delivery of received data, or buffer it while the link is cut. Empty data means EOF."""
         at = self.line.delivery_time(self._loop.time() - waited, len(data))
         if at < inf:
-            self._loop.call_at(at, self._deliver, data)
+            self._loop.call_at(at, self._enqueue, data)
             return
         if not self._buffered:
             self._loop.call_at(self.line.blocked_since + ACK_TIMEOUT_SECONDS, self._time_out, self.line.blocked_since)
@@ -92,11 +96,12 @@ class Endpoint(Receiver):
         """
         super().connection_lost(error)
         self.arrived(b"")
-        if not self._buffered:
+        if not self._buffered and not self._throttle.queued_bytes:
             self._open.discard(self)
 
     def update_link(self, link: Link, acks_blocked: bool) -> None:
         """Apply new link properties, and resend the buffered data if the link works again."""
+        self._throttle.change(link)
         if not self.line.change(link, acks_blocked, self._loop.time()):
             return
         buffered, self._buffered = self._buffered, deque()
@@ -118,7 +123,16 @@ class Endpoint(Receiver):
         if self._transport is not None:
             self._transport.abort()
 
+    def _enqueue(self, data: bytes) -> None:
+        self._throttle.add(len(data), partial(self._deliver, data))
+        if self._throttle.queued_bytes > _MAX_BUFFERED_BYTES:
+            self._is_congested = True
+            self.pause_reading()
+
     def _deliver(self, data: bytes) -> None:
+        if self._is_congested and self._throttle.queued_bytes <= _MAX_BUFFERED_BYTES and self._transport is not None:
+            self._is_congested = False
+            self._transport.resume_reading()
         if self._other is not None:
             self._other.write(data)
 
@@ -212,7 +226,7 @@ class Relays:
 
 def encode_link_changes(links: Mapping[Pair, Link]) -> str:
     """Encode link changes as a line of input for the relay process."""
-    return json.dumps([[*pair, link.delay, link.jitter, link.loss, link.cut] for pair, link in links.items()]) + "\n"
+    return json.dumps([[*pair, *astuple(link)] for pair, link in links.items()]) + "\n"
 
 
 async def main(routes: str) -> None:

@@ -13,13 +13,15 @@ class Link:
     """A link between two nodes.
 
     ``delay`` is the one-way delay in seconds, and ``jitter`` the maximum uniform deviation from it in either direction.
-    ``loss`` is the fraction of packets lost, from 0 to 1. If ``cut`` is set, nothing arrives.
+    ``loss`` is the fraction of packets lost, from 0 to 1. If ``cut`` is set, nothing arrives. ``bandwidth`` is in
+    bytes per second, or 0 if it is unlimited.
     """
 
     delay: float = 0.0
     jitter: float = 0.0
     loss: float = 0.0
     cut: bool = False
+    bandwidth: float = 0.0
 
     def __post_init__(self) -> None:
         if not (0 <= self.jitter <= self.delay and 0 <= self.loss < 1):
@@ -27,7 +29,7 @@ class Link:
 
     @property
     def shaped(self) -> bool:
-        """Whether the link has any delay, loss or cut."""
+        """Whether the link has any delay, loss, cut or bandwidth limit."""
         return self != Link()
 
 

@@ -38,6 +38,7 @@ class TracedRaft(Raft):
         self.outbox.explain = self._record_reason
         self._recorded: tuple[Any, ...] = ()
         self._term_starts: tuple[tuple[int, int], ...] = ()
+        self._transfer_target = ""
         self.must_time_out = False
         """Set this to make the election timeout elapse in the next cycle."""
         self.record_state("start")
@@ -77,6 +78,8 @@ class TracedRaft(Raft):
     def _record_reason(self, reason: Reason, peer: str = "", message: Message | None = None) -> None:
         if reason is Reason.NOT_A_VOTER and not self.log.configuration.servers:
             return  # it only waits for its ``add`` statement
+        if reason is Reason.TRANSFER_STARTED:
+            self._transfer_target = peer
         rule, _, summary = WORDINGS[reason]
         request = () if message is None else (type(message).__name__, getattr(message, "term", 0))
         self.record_decision(rule, explain(self, reason, peer, message), summary, peer, *request)
@@ -88,6 +91,7 @@ class TracedRaft(Raft):
     def record_state(self, cause: str, peer: str = "", role: str = "") -> None:
         """Record the node's state if it has changed. ``role`` replaces the role of a node that has stopped."""
         log = self.log
+        target = self._transfer_target if self.is_leader and self.replication.transferring_leadership else ""
         state = (
             role or self._role_name(),
             self.term,
@@ -98,13 +102,14 @@ class TracedRaft(Raft):
             self._log_terms(),
             self.damage.log_incomplete,
             log.configuration,
+            target,
         )
         if state != self._recorded:
             self._recorded, configuration = state, log.configuration
             voters = [server.id for server in configuration.servers if server.voter]
             learners = [server.id for server in configuration.servers if not server.voter]
             members = voters, learners, configuration.index
-            self._record(("state", self.trace_clock(), self.node_id, *state[:-1], *members, cause, peer))
+            self._record(("state", self.trace_clock(), self.node_id, *state[:-2], *members, cause, peer, target))
 
     def _role_name(self) -> str:
         """Return the node's role. A follower that is no voter in its own configuration is a learner or a non-member."""

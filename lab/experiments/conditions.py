@@ -95,7 +95,7 @@ class Conditions:
         """Recompute the links, disks, nodes and clients from the active statements. Later statements override earlier
         ones.
         """
-        trips, jitters, losses = (dict.fromkeys(permutations(self._nodes, 2), 0.0) for _ in range(3))
+        trips, jitters, losses, bandwidths = (dict.fromkeys(permutations(self._nodes, 2), 0.0) for _ in range(4))
         cut: set[tuple[str, str]] = set()
         self.disks = dict.fromkeys(self._nodes, 0.0)
         self.clock_rates = dict.fromkeys(self._nodes, 1.0)
@@ -110,6 +110,8 @@ class Conditions:
                     jitters |= dict.fromkeys(self.pairs(active), value)
                 case "loss":
                     losses |= dict.fromkeys(self.pairs(active), value)
+                case "bandwidth":
+                    bandwidths |= dict.fromkeys(self.pairs(active), value)
                 case "partition":
                     cut |= set(self.pairs(active))
                 case "drop":
@@ -128,7 +130,7 @@ class Conditions:
                 case "readers":
                     self.readers = active.statement.clients
         self.links = {
-            pair: Link(trip / 2, min(jitters[pair], trip) / 2, losses[pair], pair in cut)
+            pair: Link(trip / 2, min(jitters[pair], trip) / 2, losses[pair], pair in cut, bandwidths[pair])
             for pair, trip in trips.items()
         }
 

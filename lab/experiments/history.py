@@ -5,11 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from ..units import duration, enumeration
 from .run import LeaderChange, NodeState, Run, Violation
 
 MIN_STALL_SECONDS = 0.1
-"""The report does not explain shorter delays."""
+"""The list of events omits shorter delays."""
 _STOPPED_ROLES = ("down", "halted", "removed")
 
 
@@ -117,7 +116,6 @@ def node_events(run: Run) -> Iterator[NodeEvent]:
             yield NodeEvent(after.at, "recover", f"{after.node} {change}", is_major=True)
         if after.role == "leader" and after.commit > before.commit and (after.node, after.commit) not in writes:
             yield _commit_event(after)
-    yield from _slow_no_op_events(run)
     yield from map(_overwrite_event, overwrites(run.states))
     for at, text in dict.fromkeys((firing.at, firing.text) for firing in run.firings):
         yield NodeEvent(at, "fault", f"trigger: {text}", is_major=True)
@@ -164,37 +162,6 @@ def _configuration_events(before: NodeState, after: NodeState, highest_commit: i
         yield NodeEvent(after.at, "membership", f"{node} {verb} a configuration: {members} (entry {index})", is_leader)
     if is_leader and highest_commit < index <= after.commit:
         yield NodeEvent(after.at, "membership", f"{node} commits the configuration in entry {index}", is_major=True)
-
-
-def _slow_no_op_events(run: Run) -> Iterator[NodeEvent]:
-    """Describe each noticeable wait of a new leader for its no-op, which is its last entry when it wins."""
-    waiting: dict[str, NodeState] = {}
-    for before, after, _ in _transitions(run.states):
-        if _has_won(before, after):
-            waiting[after.node] = after
-        if (winner := waiting.get(after.node)) and (after.role != "leader" or after.commit >= winner.last):
-            yield from _no_op_wait(run, waiting.pop(after.node), after.at, has_committed=after.role == "leader")
-    for winner in waiting.values():
-        yield from _no_op_wait(run, winner, run.experiment.end, has_committed=False)
-
-
-def _no_op_wait(run: Run, winner: NodeState, until: float, *, has_committed: bool) -> Iterator[NodeEvent]:
-    if until - winner.at > MIN_STALL_SECONDS:
-        outcome = "which takes" if has_committed else "which it has not done after"
-        text = (
-            f"{winner.node} serves no clients and changes no membership until it commits its no-op "
-            f"(entry {winner.last}), {outcome} {duration(until - winner.at)}"
-        )
-        if not has_committed:
-            text += f": {_no_op_copies(run, winner, until)}"
-        yield NodeEvent(winner.at, "first commit", text, is_major=True)
-
-
-def _no_op_copies(run: Run, winner: NodeState, until: float) -> str:
-    """Compare the voters that have received a new leader's no-op with its quorum."""
-    holders = {state.node for state in run.states if state.at <= until and state.term_at(winner.last) == winner.term}
-    voters, quorum = sorted(holders.intersection(winner.voters)), len(winner.voters) // 2 + 1
-    return f"it needs acknowledgements from {quorum} voters, and the entry has reached {enumeration(voters)}"
 
 
 def _commit_event(leader: NodeState) -> NodeEvent:

@@ -55,39 +55,49 @@ def _starting_at(period: Period, since: float) -> Period:
     return period._replace(since=period.since + (ceil(skipped * period.rate) / period.rate if period.rate else skipped))
 
 
-def _longest_wait(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> float:
-    """Return the longest time that a client waited for a successful response, counting up to the end if none came."""
-    completions: defaultdict[int, list[float]] = defaultdict(list)
+class Wait(NamedTuple):
+    """The time that a client has waited for a successful response, including retries. ``entry`` is that of the response
+    from ``node``, or 0 if none came before the client stopped."""
+
+    since: float
+    until: float
+    node: str = ""
+    entry: int = 0
+
+    @property
+    def seconds(self) -> float:
+        return self.until - self.since
+
+
+def _closed_loop_waits(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> Iterator[Wait]:
+    completions: defaultdict[int, list[tuple[float, str, int]]] = defaultdict(list)
     for request in requests:
         if request.entry:
-            completions[request.client].append(request.ended)
-    longest = 0.0
+            completions[request.client].append((request.ended, request.node, request.entry))
     for period in periods:
         for client in range(period.first, period.last + 1):
-            before = period.since - period.pause
-            for at in (*sorted(completions[client]), period.until):
-                longest = max(longest, min(at, period.until) - before - period.pause)
-                before = at
-    return longest
+            since = period.since
+            for at, node, entry in (*sorted(completions[client]), (period.until, period.node, 0)):
+                yield Wait(since, min(at, period.until), node, entry if at <= period.until else 0)
+                since = at + period.pause
 
 
-def _open_loop_waits(run: Run) -> Iterator[tuple[float, bool]]:
-    """Yield how long each open-loop write has waited since it was due, and whether it was acknowledged."""
+def _open_loop_waits(run: Run) -> Iterator[Wait]:
+    """Yield the wait of each open-loop write, from the time when it was due."""
     for period in run.writing:
         if not period.rate:
             continue
         acknowledged = {
-            round((write.began - period.since) * period.rate): write.ended
+            round((write.began - period.since) * period.rate): (write.ended, write.node, write.entry)
             for write in reversed(run.writes)
             if write.entry and write.client == period.first
         }
         # A leader may commit a write and fail before it responds. The next leader does not repeat that write, so it
         # counts as acknowledged together with the next one.
-        ended = inf
+        response = period.until, "", 0
         for number in reversed(range(ceil((period.until - period.since) * period.rate))):
-            ended = acknowledged.get(number, ended)
-            due = period.since + number / period.rate
-            yield (period.until if ended == inf else ended) - due, ended < inf
+            response = acknowledged.get(number, response)
+            yield Wait(period.since + number / period.rate, *response)
 
 
 def latencies(run: Run) -> list[float]:
@@ -98,14 +108,22 @@ def latencies(run: Run) -> list[float]:
     """
     open_loop = {period.first for period in run.writing if period.rate}
     waits = [(write.ended - write.began, True) for write in run.writes if write.entry and write.client not in open_loop]
-    waits += _open_loop_waits(run)
+    waits += [(wait.seconds, bool(wait.entry)) for wait in _open_loop_waits(run)]
     slowest = max((wait for wait, is_acknowledged in waits if is_acknowledged), default=-inf)
     return [wait if wait <= slowest else inf for wait, _ in waits]
 
 
-def _longest_write_wait(run: Run) -> float:
-    closed_loop = _longest_wait([period for period in run.writing if not period.rate], run.writes)
-    return max([closed_loop, *(wait for wait, _ in _open_loop_waits(run))])
+def write_waits(run: Run) -> Iterator[Wait]:
+    yield from _closed_loop_waits([period for period in run.writing if not period.rate], run.writes)
+    yield from _open_loop_waits(run)
+
+
+def read_waits(run: Run) -> Iterator[Wait]:
+    return _closed_loop_waits(run.reading, run.reads)
+
+
+def _longest(waits: Iterator[Wait]) -> float:
+    return max([0.0, *(wait.seconds for wait in waits)])
 
 
 def _latency_quantile(q: float) -> Callable[[Run], float]:
@@ -126,12 +144,12 @@ def _median_read_latency(run: Run) -> float:
 
 MEASURES = {
     "wait": Measure("longest time that a writer waited for a response, including retries", SECONDS,
-                    _longest_write_wait),
+                    lambda run: _longest(write_waits(run))),
     "median": Measure("median latency of writes", SECONDS, _latency_quantile(0.5)),
     "p99": Measure("99th percentile latency of writes", SECONDS, _latency_quantile(0.99)),
     "read": Measure("median latency of reads", SECONDS, _median_read_latency, "readers"),
     "read-wait": Measure("longest time that a reader waited for a response, including retries", SECONDS,
-                         lambda run: _longest_wait(run.reading, run.reads), "readers"),
+                         lambda run: _longest(read_waits(run)), "readers"),
     "writes": Measure("acknowledged writes", COUNT, lambda run: sum(write.entry > 0 for write in run.writes)),
     "failed": Measure("writes that failed or had an unknown outcome", COUNT,
                       lambda run: sum(not write.entry for write in run.writes)),

@@ -14,6 +14,7 @@ _KINDS: dict[type, str] = {
     messages.RequestVoteResponse: "vote",
     messages.StaleTermResponse: "newer",
     messages.TimeoutNow: "take over",
+    messages.InstallSnapshotResponse: "stored",
     messages.ReadIndex: "read",
     messages.MatchIndexCheck: "remind",
     messages.RecoveryRequest: "recover",

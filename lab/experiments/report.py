@@ -20,6 +20,7 @@ from .measures import MEASURES
 from .outcomes import Outcome
 from .run import Run
 from .run_summary import format_measure
+from .waits import explain_waits, follower_lags
 
 Report = dict[str, Any]
 
@@ -73,11 +74,17 @@ def details(run: Run) -> Report:
         "messages": run.messages,
         "states": run.states,
         "decisions": run.decisions,
+        "lags": follower_lags(run),
     }
     return {
         "end": run.experiment.end,
         **{name: [row._asdict() for row in records] for name, records in rows.items()},
         "entries": [{"node": stages.node, **stages.trace} for stages in run.stages],
+        "waits": [
+            {"request": request, **wait._asdict()}
+            | {"causes": [{"seconds": cause.seconds, **cause.step._asdict()} for cause in causes]}
+            for request, wait, causes in explain_waits(run)
+        ],
     }
 
 

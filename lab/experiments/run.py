@@ -81,7 +81,8 @@ class NodeState(NamedTuple):
 
     ``role`` is leader, candidate, follower, learner, non-member, removed, halted or down. ``last`` is the last index of
     its log, and ``terms`` has the first index and the number of each term in the log. ``cause`` is the type of the
-    message from ``peer`` that has led to this state, or else start, cycle, stop or kill.
+    message from ``peer`` that has led to this state, or else start, cycle, stop or kill. A leader holds
+    back writes while it has a ``transfer_target``.
     """
 
     at: float
@@ -99,6 +100,7 @@ class NodeState(NamedTuple):
     configuration_index: int = 0
     cause: str = ""
     peer: str = ""
+    transfer_target: str = ""
 
     @property
     def first(self) -> int:
@@ -150,6 +152,7 @@ class LeaderChange(NamedTuple):
 class Period(NamedTuple):
     """The interval in which the writers or readers numbered ``first`` to ``last`` ran. Each waits ``pause`` seconds
     after a response. With a ``rate``, the writer is open-loop, and sends that many writes per second from ``since`` on.
+    ``node`` serves the readers.
     """
 
     since: float
@@ -159,6 +162,7 @@ class Period(NamedTuple):
     size: int
     pause: float
     rate: int = 0
+    node: str = ""
 
 
 class Fault(NamedTuple):
@@ -190,6 +194,8 @@ class Run:
     writing: list[Period] = field(default_factory=list)
     reading: list[Period] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
+    conditions: list[Fault] = field(default_factory=list)
+    """The statements on links and disks, including the initial settings. A disk is a link from its node to itself."""
     writes: list[Write] = field(default_factory=list)
     reads: list[Read] = field(default_factory=list)
     stages: list[Stages] = field(default_factory=list)

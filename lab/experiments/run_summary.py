@@ -15,6 +15,7 @@ from .history import MIN_STALL_SECONDS, node_events
 from .leaderless import describe_vacancies
 from .measures import MEASURES, SECONDS
 from .run import NodeState, Run
+from .waits import describe_lags, describe_waits
 
 NO_VIOLATION_NOTE = "The safety checks found no violation."
 _POSITION = re.compile(r"\b(?:entry|term) \d+")
@@ -42,14 +43,15 @@ def applicable_measures(run: Run) -> list[str]:
 
 
 def describe_run(run: Run) -> list[str]:
-    """Return paragraphs with the run's events, its measures, and its unmet expectations and violations."""
+    """Return paragraphs with the run's events, measures, waits, lags, unmet expectations and violations."""
     experiment = run.experiment
     figures = [
         f"    {name:<10}{_format_result(run, name):>10}   {MEASURES[name].text}" for name in applicable_measures(run)
     ]
     events = [f"    {at:>8.2f} s  {description}" for at, description in sorted(_events(run), key=itemgetter(0))]
     verdict = [] if run.violations else [NO_VIOLATION_NOTE]
-    parts = [[experiment.title], events, conclusions(run) + verdict, figures, [stall_note(run)], failures(run)]
+    parts = [[experiment.title], events, conclusions(run) + verdict, figures, [stall_note(run)]]
+    parts += [describe_waits(run), describe_lags(run), failures(run)]
     return [text for lines in parts if (text := "\n".join(lines))]
 
 

@@ -19,16 +19,18 @@ _MAX_WRITE_BYTES = 512 << 10
 _MAX_RTT_SECONDS = 1.0
 _MAX_DISK_DELAY_SECONDS = 60.0
 _MAX_GLOBAL_LOSS = 0.2
+_MIN_BYTES_PER_SECOND = 1000
 _MIN_CLOCK_RATE, _MAX_CLOCK_RATE = 0.01, 10
 
 EXAMPLES = {name: ", or ".join(keyword.examples) for name, keyword in (CONDITIONS | ACTIONS).items()}
 """An example for each keyword, for error messages."""
 _FAULTS = ("partition", "drop", "pause", "kill", "resume", "restart", "heal", *ACTIONS)
-_LINK_KEYWORDS = ("rtt", "jitter", "loss", "partition", "drop")
+LINK_KEYWORDS = ("rtt", "jitter", "loss", "bandwidth", "partition", "drop")
 _NODE_KEYWORDS = ("disk-delay", "clock-rate", "pause", "kill", "resume", "restart", *ACTIONS)
 _ROLES = ("leader", "follower", "followers", "all")
 _NAME = re.compile(r"[A-Za-z][\w.-]{0,31}", re.ASCII)
 _SIZE = re.compile(r"(\d{1,9})\s*([KM]?)i?B?", re.I)
+_BANDWIDTH = re.compile(r"(\d{1,9}(?:\.\d+)?)\s*([kKMG]?)(i?B/s|bit/s|bps)")
 _CLIENTS = re.compile(
     r"(?P<count>\d{1,9})(?:\s+of\s+(?P<size>\S+))?(?:\s+on\s+(?P<on>.+?))?(?:\s+every\s+(?P<pause>\S+))?", re.I
 )
@@ -58,7 +60,7 @@ def parse_statement(text: str, nodes: Group) -> Statement:
     message_types: tuple[str, ...] = ()
     if keyword == "drop":
         message_types, target = _parse_message_types(target)
-    if keyword in _LINK_KEYWORDS:
+    if keyword in LINK_KEYWORDS:
         groups, one_way = _parse_links(target, nodes)
         if one_way and keyword == "rtt":
             raise StatementError("rtt applies to both directions: use | instead of ->")
@@ -97,6 +99,8 @@ def _parse_value(keyword: str, text: str, *, all_links: bool) -> float:
             return parse_seconds(text, _MAX_DISK_DELAY_SECONDS)
         case "loss":
             return _parse_loss(text, all_links=all_links)
+        case "bandwidth":
+            return _parse_bandwidth(text)
         case "clock-rate":
             return _parse_clock_rate(text)
         case "size":
@@ -124,6 +128,16 @@ def parse_size(text: str) -> int:
     if not 1 <= number <= _MAX_WRITE_BYTES:
         raise StatementError(f"{text} is not between 1 byte and {_MAX_WRITE_BYTES >> 10}KB")
     return number
+
+
+def _parse_bandwidth(text: str) -> float:
+    """Return bytes per second. As in a size, a KB is 1024 bytes, whereas a kbit is 1000 bits."""
+    if match := _BANDWIDTH.fullmatch(text):
+        power = ("", "K", "M", "G").index(match[2].upper())
+        bandwidth: float = float(match[1]) * (1024**power if "B" in match[3] else 1000**power / 8)
+        if bandwidth >= _MIN_BYTES_PER_SECOND:
+            return bandwidth
+    raise StatementError(f"{text!r} is not a bandwidth of at least 1KB/s. Examples: 500KB/s, 100Mbit/s")
 
 
 def _parse_clock_rate(text: str) -> float:

@@ -32,6 +32,9 @@ CONDITIONS = {
         "The round-trip time between all nodes, or on the given links", "rtt = 2ms", "rtt n3 | others = 40ms"),
     "jitter": Keyword("How far the round-trip time varies, up or down", "jitter = 0.5ms"),
     "loss": Keyword("Packet loss. TCP retransmits lost packets", "loss = 1%", "loss n1 -> n2 = 30%"),
+    "bandwidth": Keyword(
+        "The limit for each direction of a link. All messages share one queue",
+        "bandwidth = 100Mbit/s", "bandwidth n1 -> n3 = 1MB/s"),
     "disk-delay": Keyword(
         "Extra latency for each disk sync that starts while the statement is in effect",
         "disk-delay = 5ms", "disk-delay n3 = 50ms"),

@@ -7,6 +7,7 @@ import random
 from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import Context, copy_context
+from functools import partial
 from itertools import permutations
 from math import inf
 
@@ -16,6 +17,7 @@ from ...storage.raft.transport.codec import decode, encode
 from ...storage.raft.transport.messages import Message
 from ..shape import Link, Pair
 from ..tcp_model import ACK_TIMEOUT_SECONDS, TcpModel
+from ..throttle import Throttle
 from .loop import NO_PROCESS
 
 _HANDSHAKE_TRIPS = 4  # one-way trips before a TLS connection is usable
@@ -30,6 +32,7 @@ class Wire:
 
     def __init__(self, line: TcpModel) -> None:
         self.line = line
+        self.throttle = Throttle(line.link)
         self.ended = False
         self.buffered: deque[bytes] = deque()
 
@@ -75,6 +78,8 @@ class Wires:
         self._links |= links
         for pair, link in links.items():
             wire, acks_blocked = self._wires.get(pair), self._links[pair[::-1]].cut
+            if wire is not None:
+                NO_PROCESS.copy().run(wire.throttle.change, link)
             if wire is not None and wire.line.change(link, acks_blocked, self._loop.time()):
                 buffered, wire.buffered = wire.buffered, deque()
                 for data in buffered:
@@ -109,7 +114,7 @@ class Wires:
     def has_room(self, pair: Pair) -> bool:
         """Return whether the connection is open and has buffer space."""
         wire = self._wires.get(pair)
-        return wire is not None and sum(map(len, wire.buffered)) < _MAX_BUFFERED_BYTES
+        return wire is not None and sum(map(len, wire.buffered)) + wire.throttle.queued_bytes < _MAX_BUFFERED_BYTES
 
     def send(self, source: int, target: int, data: bytes) -> None:
         """Schedule the delivery of ``data``, or buffer it while the link is blocked.
@@ -123,7 +128,8 @@ class Wires:
         now = self._loop.time()
         at = wire.line.delivery_time(now, len(data))
         if at < inf:
-            self._loop.call_at(at + _PROCESSING_SECONDS, self._arrive, pair, wire, data, context=NO_PROCESS)
+            arrive = partial(self._arrive, pair, wire, data)
+            self._loop.call_at(at + _PROCESSING_SECONDS, wire.throttle.add, len(data), arrive, context=NO_PROCESS)
             return
         if not wire.buffered:
             since = wire.line.blocked_since

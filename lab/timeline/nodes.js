@@ -61,7 +61,6 @@ function describeRemarks(state) {
   const learners = state.learners.length ? `, learners ${state.learners.join(" ")}` : "";
   return [
     state.role === "down" && state.last && "shown as before the crash",
-    state.recovering && "recovering the log",
     receivers("partition") && `cannot send to ${receivers("partition")}`,
     receivers("drop") && `dropping some messages to ${receivers("drop")}`,
     state.voters.length && state.voters.length < NODES.length && `configuration with voters ${state.voters.join(" ")}${learners}`,
@@ -80,14 +79,16 @@ function renderRemarks(states) {
 }
 
 function renderNodes(states) {
-  const indexes = chooseIndexes(states), headings = data.has_logs ? ["Node", "Role", "Term", "Vote", "Commit index", "Last index"] : ["Node", "Role"];
+  const indexes = chooseIndexes(states), headings = data.has_logs ? ["Node", "Role", "Term", "Vote", "Commit index", "Last index", "Lag"] : ["Node", "Role"];
   const header = createElement("tr");
   header.append(...headings.map((text) => createElement("th", text)), ...indexes.map((index) => createElement("th", index ?? "…", "slot")));
   for (const cell of header.querySelectorAll("th")) cell.scope = "col";
+  const [leader] = states.filter(({ role }) => role === "leader").sort((a, b) => b.term - a.term);
+  const lag = ({ node, last }) => (leader && node !== leader.node && [...leader.voters, ...leader.learners].includes(node) ? Math.max(leader.last - last, 0) : "");
   const rows = states.map((state) => {
     const row = createElement("tr"), name = createElement("th", state.node);
-    const role = state.outage && state.role !== "down" ? (data.has_logs ? `${state.role}, ${state.outage.what}` : state.outage.what) : state.role;
-    const figures = data.has_logs ? [role, state.term, state.voted_for, state.commit, state.last] : [role];
+    const role = state.outage && state.role !== "down" ? (data.has_logs ? `${roleName(state)}, ${state.outage.what}` : state.outage.what) : roleName(state);
+    const figures = data.has_logs ? [role, state.term, state.voted_for, state.commit, state.last, lag(state)] : [role];
     name.scope = "row";
     row.append(name, ...figures.map((text) => createElement("td", text)), ...indexes.map((index) => renderSlot(state, index)));
     return row;
@@ -110,7 +111,8 @@ function renderLinks(states) {
     if (isCut) cut.push(`${source} to ${target}`);
     return create("line", { x1, y1, x2: (x1 + x) / 2, y2: (y1 + y) / 2, class: isCut ? "cut" : hasLink(drops, source, target) ? "drops" : "" });
   }));
-  const circles = states.flatMap(({ node, role, outage }) => {
+  const circles = states.flatMap((state) => {
+    const { node, outage } = state, role = roleName(state);
     const [x, y] = place(node), fit = node.length > 3 ? { textLength: 28, lengthAdjust: "spacingAndGlyphs" } : {};
     return [create("circle", { cx: x, cy: y, r: 16, class: outage ? "away" : ROLE_COLOURS[role] ?? "" }), create("text", { x, y, ...fit }, node)];
   });

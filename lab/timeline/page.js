@@ -33,6 +33,7 @@ function describeMessage(message) {
     case "newer": return ["newer", `${message.source} notifies ${message.target} of the higher term ${message.term}`];
     case "take over": return ["take over", `${message.source} sends TimeoutNow to ${message.target}, to transfer its leadership`];
     case "state": return ["state", `${message.source} sends a chunk of its snapshot at index ${message.last} to ${message.target}`];
+    case "stored": return ["state", `${message.source} acknowledges a chunk of the snapshot from ${message.target}`];
     case "read": return ["read", `${message.source} sends a ReadIndex request to ${message.target}`];
     case "remind": return ["recover", `${message.source} reminds ${message.target} of the entries that it has acknowledged`];
     case "recover": return ["recover", `${message.source} asks ${message.target} for its term and the end of its log`];
@@ -54,7 +55,6 @@ for (const [since, until, text] of data.faults) {
   addEvent(since, "fault", since < until ? `Fault starts: ${text}` : `Action: ${text}`);
   if (since < until && until < END_SECONDS) addEvent(until, "fault", `Fault ends: ${text}`);
 }
-const entriesByLeaderAndIndex = new Map(data.entries.map((entry) => [`${entry[1]} ${entry[0]}`, entry]));
 for (const [index, leader, logged, synced, committed] of data.entries) {
   const waited = committed - synced;
   let reason = `the disk write on ${leader} finished last`;
@@ -63,13 +63,8 @@ for (const [index, leader, logged, synced, committed] of data.entries) {
   addEvent(committed, "commit", `Entry ${index} is committed: ${reason}`);
 }
 for (const [client, node, began, ended, entry] of data.writes) {
-  if (!entry) { addEvent(ended, "failed", `Writer ${client} gets an error because ${node} could not commit its write, after ${formatDuration(ended - began)}`); continue; }
-  const timings = entriesByLeaderAndIndex.get(`${node} ${entry}`);
-  if (!timings) continue;
-  const [, , logged, synced, committed] = timings;
-  const parts = [["to be appended to the log", logged - began], ["for the leader's disk", synced - logged], ["for a quorum", committed - synced], ["to be applied", ended - committed]];
-  const waits = parts.filter(([, time]) => time > (ended - began) / 50).map(([what, time]) => `${formatDuration(time)} ${what}`);
-  addEvent(ended, "reply", `Writer ${client} gets a response from ${node} after ${formatDuration(ended - began)}: ${waits.join(", ")}`);
+  if (entry) addEvent(ended, "reply", `Writer ${client} gets a response from ${node} after ${formatDuration(ended - began)}`);
+  else addEvent(ended, "failed", `Writer ${client} gets an error because ${node} could not commit its write, after ${formatDuration(ended - began)}`);
 }
 for (const [client, node, began, ended, entry] of data.reads) {
   addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets a response" : "gets no response"} from ${node} after ${formatDuration(ended - began)}`, true);
@@ -78,14 +73,15 @@ events.sort((a, b) => a.at - b.at);
 
 // Each node's role over time, as a list of spans, and the faults.
 
-const describeRole = ({ role, term }) => (data.has_logs && role !== "down" ? `${role}, term ${term}` : role);
-const ROLE_COLOURS = { leader: "leader", candidate: "candidate", down: "away", halted: "away", removed: "away" };
+const roleName = ({ role, recovering }) => (recovering && ROLE_COLOURS[role] !== "away" ? "recovering" : role);
+const describeRole = (phase) => (data.has_logs && phase.role !== "down" ? `${roleName(phase)}, term ${phase.term}` : phase.role);
+const ROLE_COLOURS = { leader: "leader", candidate: "candidate", recovering: "recovering", down: "away", halted: "away", removed: "away" };
 const roles = new Map(NODES.map((node) => {
   const spans = [];
   for (const phase of data.phases[node] ?? []) {
     if (spans.at(-1)?.label === describeRole(phase)) continue;
     if (spans.length) spans.at(-1).until = phase.at;
-    spans.push({ at: phase.at, until: END_SECONDS, role: phase.role, label: describeRole(phase) });
+    spans.push({ at: phase.at, until: END_SECONDS, role: roleName(phase), label: describeRole(phase) });
   }
   return [node, spans];
 }));
@@ -145,23 +141,26 @@ function draw() {
     if (right <= left - 1) return;
     context.fillStyle = colour(name); context.fillRect(left, top, Math.max(right - left, 1), boxHeight);
   };
-  /** Write a label at the start of a span, if it fits there. */
-  const labelSpan = (from, to, baseline, label, name) => {
-    const left = Math.max(timeToX(from), LABEL_WIDTH) + 5, room = Math.min(timeToX(to), width) - left - 2;
-    if (context.measureText(label).width * 0.75 < room) { context.fillStyle = colour(name); context.fillText(label, left, baseline, room); }
+  /** Write a label at the start of a span, if it fits there. A `background` hides the messages behind it. */
+  const labelSpan = (from, to, baseline, label, background) => {
+    const left = Math.max(timeToX(from), LABEL_WIDTH) + 5, room = Math.min(timeToX(to), width) - left - 2, labelWidth = context.measureText(label).width;
+    if (labelWidth * 0.75 >= room) return false;
+    if (background) { context.fillStyle = colour(background); context.fillRect(left - 3, baseline - 12, Math.min(labelWidth + 6, room + 3), 16); }
+    context.fillStyle = colour("ink"); context.fillText(label, left, baseline, room);
+    return true;
   };
   for (const [position, fault] of faults.entries()) {
     if (fault.until < view.from) continue;
     const top = AXIS_HEIGHT + fault.row * FAULT_HEIGHT, next = faults.find((other, index) => index > position && other.row === fault.row);
     fillSpan(fault.since, Math.max(fault.until - (view.to - view.from) / 600, fault.since + (view.to - view.from) / 400), top + 1, FAULT_HEIGHT - 2, "fault");
-    labelSpan(fault.since, next?.since ?? view.to, top + 12, fault.text, "ink");
+    labelSpan(fault.since, next?.since ?? view.to, top + 12, fault.text);
   }
   for (const node of NODES) {
     const top = nodeToY(node) - LANE_HEIGHT / 2 + 4;
     fillSpan(view.from, view.to, top, LANE_HEIGHT - 8, "lane");
     for (const span of roles.get(node)) if (ROLE_COLOURS[span.role]) fillSpan(span.at, span.until, top, LANE_HEIGHT - 8, ROLE_COLOURS[span.role]);
     for (const span of roles.get(node).slice(1)) if (span.at > view.from) fillSpan(span.at, span.at, top, 16, "soft");
-    for (const outage of outages) if (outage.node === node) { fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away"); labelSpan(outage.since, outage.until, nodeToY(node) + 4, outage.what, "ink"); }
+    for (const outage of outages) if (outage.node === node) fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away");
     context.fillStyle = colour("ink"); context.fillText(node, 2, nodeToY(node) + 4, LABEL_WIDTH - 8);
   }
   for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) fillSpan(logged, synced, nodeToY(leader) + LANE_HEIGHT / 2 - 20, 6, "disk");
@@ -183,7 +182,11 @@ function draw() {
     context.beginPath(); context.moveTo(fromX, fromY); context.lineTo(toX, toY); context.stroke();
   }
   context.restore();
-  for (const node of NODES) for (const span of roles.get(node)) labelSpan(span.at, span.until, nodeToY(node) - LANE_HEIGHT / 2 + 17, span.label, "ink");
+  for (const node of NODES) for (const span of roles.get(node)) {
+    // A span that is too short for the term shows only the role.
+    [span.label, span.role].some((label) => labelSpan(span.at, span.until, nodeToY(node) - LANE_HEIGHT / 2 + 17, label, ROLE_COLOURS[span.role] ?? "lane"));
+  }
+  for (const outage of outages) labelSpan(outage.since, outage.until, nodeToY(outage.node) + 4, outage.what, "away");
   const step = 10 ** Math.floor(Math.log10((view.to - view.from) / 4)), ticks = Math.floor((view.to - view.from) / step) > 12 ? step * 5 : step;
   context.fillStyle = colour("soft");
   for (let at = Math.ceil(view.from / ticks) * ticks; at <= view.to; at += ticks) {

@@ -14,6 +14,7 @@ from ..experiments.history import node_events, overwrites
 from ..experiments.measures import MEASURES
 from ..experiments.run import Message, NodeState, Run, Write
 from ..experiments.run_summary import applicable_measures, conclusions, failures, format_measure, stall_note
+from ..experiments.waits import describe_waits
 from .paper import RULES
 
 _MAX_EVENTS = 40_000
@@ -56,7 +57,7 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
             [name, format_measure(name, MEASURES[name].evaluate(run)), MEASURES[name].text]
             for name in applicable_measures(run)
         ],
-        "note": "\n".join([*conclusions(run), stall_note(run).replace("\n", " ")]).strip(),
+        "note": "\n".join([*conclusions(run), *describe_waits(run), stall_note(run).replace("\n", " ")]).strip(),
         "wrong": failures(run),
         "every": every,
         "faults": _rows(run.faults),

@@ -105,11 +105,6 @@ RULES = {
         "5.2 Leader election",
         "A candidate that receives votes from a quorum becomes the leader. Each term has at most one leader.",
     ),
-    "first commit": Rule(
-        "8 Client interaction",
-        "A new leader knows which entries are committed only after it has committed an entry of its own term. It "
-        "therefore starts its term with an empty entry, the no-op.",
-    ),
     "follow": Rule(
         "5.2 Leader election",
         "A server becomes a follower when it hears from a leader whose term is at least as high as its own.",

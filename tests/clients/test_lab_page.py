@@ -51,3 +51,15 @@ def test_state_transfer_is_drawn_among_many_messages(chromium, tmp_path):
     chromium.open(f"file://{tmp_path}/run.html")
     chromium.wait_for_text("Zoom in to see all messages")
     assert set(chromium.run("return drawnMessages.map((message) => message.kind)")) == {"state"}
+
+
+def test_a_recovering_node_and_its_lag_are_shown(chromium, tmp_path):
+    experiment = parse_experiment("nodes = 5\nkill n5\nat 100ms: corrupt-disk n2\nat 600ms: end")
+    write(tmp_path / "run.html", simulate_run(experiment, 1), {})
+    chromium.open(f"file://{tmp_path}/run.html")
+    chromium.run("cursorTime = 0.59; renderCluster()")
+    cells = "return [...$('nodes').rows].map((row) => [1, 5, 6].map((n) => row.cells[n].textContent))"
+    _, (_, leader_last, _), (role, last, lag), *_ = chromium.run(cells)
+    assert role == "recovering"
+    assert int(lag) == int(leader_last) - int(last) > 0
+    assert chromium.run("return roles.get('n2').at(-1).label").startswith("recovering")

@@ -207,8 +207,8 @@ def is_true(real, at, rule, text):
             return holds(lambda s: s.role == "leader" and set(numbers) <= s.log.keys())
         case "state", [_, "installs", *_]:
             return begins(lambda s: s.role != "leader" and s.commit >= numbers[0])
-        case "first commit", _:
-            return holds(lambda s: s.role == "leader" and s.commit < s.last == numbers[0])
+        case "state", [_, "acknowledges", *_]:
+            return holds(lambda s: s.role != "leader")
         case ("heartbeat", [_, "sends", *_]) | ("take over" | "state", _):
             return holds(lambda s: s.role == "leader")
         case "answer", _:
@@ -267,7 +267,7 @@ def shows(state, row):
     is_voter = node in state.voters.split()
     roles = {state.role} if is_voter or state.role != "follower" else {"learner", "non-member"}
     return (
-        role in roles
+        role in ({"recovering"} if state.recovering and state.role not in ("halted", "removed") else roles)
         and (int(term), vote, int(commit), int(last)) == (state.term, state.vote, state.commit, state.last)
         and state.last in [index for index, _, _ in slots]
         and all(

@@ -45,16 +45,6 @@ CASES = {
         "cannot be compared: a snapshot has replaced its log before entry",
         "The safety checks found no violation.",
     ),
-    "slow no-op": (
-        "at 10ms: transfer n2; when n2 becomes leader for 250ms: drop no-op; at 500ms: end",
-        "n2 serves no clients and changes no membership until it commits its no-op",
-        "), which takes 3",
-    ),
-    "lost no-op": (
-        "nodes = 5; drop no-op n2 -> n3 n4 n5; at 10ms: transfer n2; at 300ms: end",
-        "which it has not done after 28",
-        "it needs acknowledgements from 3 voters, and the entry has reached n1 and n2\n",
-    ),
     "missed promotion": (
         "at 10ms: add n4; after 30ms when n1 appends a configuration: drop AppendEntries n1 -> n4; "
         "at 200ms: kill n1; at 1.5s: end",
@@ -111,10 +101,6 @@ CASES = {
         "at 10ms for 1s: pause n2; at 700ms: remove n3; at 1.2s: end",
         "n1 has postponed the removal of n3 for 3",
     ),
-    "crash before the no-op commits": (
-        "drop no-op; at 10ms: transfer n2; at 200ms: kill n2; at 300ms: end",
-        "which it has not done after 18",
-    ),
     "late vote": (
         "at 5ms for 200ms: pause n3; at 10ms: transfer n2; at 300ms: end",
         "n1 votes for n2\n",
@@ -150,10 +136,6 @@ def test_the_report_gives_each_reason_once(name):
     experiment, *sentences = CASES[name]
     text = report(simulate(*experiment.split(";")))
     assert [text.count(sentence) for sentence in sentences] == [1] * len(sentences), text
-
-
-def test_a_prompt_no_op_is_not_mentioned():
-    assert "no-op" not in report(simulate("at 10ms: transfer n2", "at 300ms: end"))
 
 
 def test_a_series_names_the_runs_in_which_a_trigger_never_fired():

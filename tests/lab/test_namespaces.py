@@ -26,6 +26,10 @@ def test_only_traffic_between_nodes_is_delayed():
     assert not [c for c in Namespaces(3, Link()).commands() if "netem" in c]
 
 
+def test_a_bandwidth_becomes_a_rate_in_bits():
+    assert [c[-2:] for c in Namespaces(1, Link(bandwidth=1000)).commands() if "netem" in c] == [("rate", "8000bit")]
+
+
 def test_loss_without_delay():
     netem_commands = [c for c in Namespaces(1, Link(0, 0, 0.001)).commands() if "netem" in c]
     assert netem_commands[0][-2:] == ("loss", "0.1000%")
@@ -37,7 +41,7 @@ def test_relays_are_used_on_request():
 
 
 async def test_the_kernel_shapes_all_links_alike():
-    with pytest.raises(RuntimeError, match="all links must have the same delay and loss"):
+    with pytest.raises(RuntimeError, match="all links must have the same delay, loss and bandwidth"):
         await Namespaces(2, Link()).set_links({(0, 1): Link(0.01), (1, 0): Link(0.02, cut=True)})
 
 

@@ -117,6 +117,21 @@ async def test_a_connection_takes_the_delay_there_and_back():
         writer.close()
 
 
+async def test_a_bandwidth_limit_delays_more_data_than_the_relay_buffers():
+    data = random.Random(5).randbytes(6 << 20)
+
+    async def handle(_: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(data)
+        writer.close()
+
+    async with run_relay(Link(bandwidth=20 << 20), handle) as (port, _):
+        began = asyncio.get_running_loop().time()
+        reader, writer = await asyncio.open_connection("127.0.0.1", port)
+        assert await reader.read() == data
+        assert asyncio.get_running_loop().time() - began >= 0.25
+        writer.close()
+
+
 async def test_all_bytes_arrive_in_order_before_eof():
     data = random.Random(5).randbytes(1 << 20)
 

@@ -68,6 +68,8 @@ def test_flags_override_cluster_wide_settings():
         ("at 5s for 2s: end", "at 30s: end"),
         ("kill others", "followers"),
         ("loss = 100%", "use partition"),
+        ("bandwidth = 10MB", "not a bandwidth"),
+        ("bandwidth = 0KB/s", "at least 1KB/s"),
         ("loss = 50%", "no cluster works"),
         ("loss = nan%", "not a percentage"),
         ("writers = many", "invalid group of writers: 'many'"),

@@ -1,0 +1,268 @@
+"""Finds where a client's request is at a given moment, from the recorded states and messages."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+from collections import defaultdict
+from collections.abc import Sequence
+from math import inf
+from operator import attrgetter
+from typing import NamedTuple
+
+from .leaderless import vacancies
+from .run import Message, NodeState, Run
+
+_AT, _SENT, _LAST = attrgetter("at"), attrgetter("sent"), attrgetter("last")
+
+
+class Step(NamedTuple):
+    """What a request waits for: the ``network`` from ``node`` to ``target``, the ``disk`` of ``node``, or
+    ``consensus``. ``event`` has happened at ``since``, and has started this step."""
+
+    resource: str
+    node: str
+    target: str
+    what: str
+    since: float
+    event: str
+
+
+def _disk(node: str, since: float, event: str) -> Step:
+    return Step("disk", node, node, f"the disk of {node}", since, event)
+
+
+def _network(source: str, target: str, since: float, event: str) -> Step:
+    return Step("network", source, target, f"the link between {' and '.join(sorted((source, target)))}", since, event)
+
+
+def _in_flight(message: Message, content: str) -> Step:
+    outcome = "" if message.received else ", which was dropped" if message.dropped else ", which did not arrive"
+    return _network(message.source, message.target, message.sent, f"{message.source} sent {content}{outcome}")
+
+
+def _arrival(message: Message | None) -> float:
+    return message.received if message and message.received else inf
+
+
+def _log_position(state: NodeState) -> tuple[int, int]:
+    return state.term_at(state.last) or 0, state.last
+
+
+def _latest(messages: Sequence[Message], at: float) -> Message | None:
+    count = bisect_right(messages, at, key=_SENT)
+    return messages[count - 1] if count else None
+
+
+def _next(messages: Sequence[Message], at: float) -> Message | None:
+    position = bisect_left(messages, at, key=_SENT)
+    return messages[position] if position < len(messages) else None
+
+
+def _first_covering(messages: Sequence[Message], index: int) -> Message | None:
+    position = bisect_left(messages, index, key=_LAST)
+    return messages[position] if position < len(messages) else None
+
+
+class RequestPaths:
+    """The events of a run, indexed by node and link.
+
+    The methods for requests return the step that holds the request up, followed by those of the other voters that
+    have not acknowledged its entry either.
+    """
+
+    def __init__(self, run: Run) -> None:
+        self._run = run
+        self._vacancies = list(vacancies(run))
+        self._pauses = [fault for fault in run.faults if fault.text.startswith("pause ")]
+        self._states: defaultdict[str, list[NodeState]] = defaultdict(list)
+        self._winners: list[NodeState] = []
+        for state in run.states:
+            self._states[state.node].append(state)
+            if state.role == "leader" and (not self._winners or state.term > self._winners[-1].term):
+                self._winners.append(state)
+        self._messages: defaultdict[tuple[str, str, str], list[Message]] = defaultdict(list)
+        self._carriers: defaultdict[tuple[str, int, int], list[Message]] = defaultdict(list)
+        # By follower and term: the acknowledgements that have raised its match index, as sent and as received
+        self._acks_sent: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
+        self._acks_received: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
+        for message in run.messages:
+            self._index(message)
+
+    def _index(self, message: Message) -> None:
+        kind = "rejection" if message.kind == "answer" and not message.yes else message.kind
+        self._messages[kind, message.source, message.target].append(message)
+        if kind == "append":
+            for index in range(message.first, message.last + 1):
+                self._carriers[message.target, message.term, index].append(message)
+        elif kind == "answer":
+            key = message.source, message.term
+            for acks in (self._acks_sent[key], *([self._acks_received[key]] if message.received else [])):
+                if not acks or message.last > acks[-1].last:
+                    acks.append(message)
+
+    def state(self, node: str, at: float) -> NodeState:
+        states = self._states[node]
+        count = bisect_right(states, at, key=_AT)
+        return states[count - 1] if count else NodeState(0.0, node, "down")
+
+    def leader(self, at: float) -> NodeState:
+        """Return the state of the latest winner of an election, which may no longer lead."""
+        count = bisect_right(self._winners, at, key=_AT)
+        return self.state(self._winners[count - 1].node if count else self._run.experiment.nodes[0], at)
+
+    def appended_at(self, leader: NodeState, index: int) -> float:
+        """Return when this entry was appended to the log of ``leader``."""
+        states, position = self._states[leader.node], (leader.term_at(index) or leader.terms[0][1], index)
+        last = bisect_right(states, leader.at, key=_AT) - 1
+        return states[bisect_left(states, position, hi=last, key=_log_position)].at
+
+    def _winner(self, leader: NodeState) -> NodeState:
+        """Return the first state of a leader in its term. Its last entry is the no-op, unless the run starts there."""
+        return self._winners[bisect_right(self._winners, leader.at, key=_AT) - 1]
+
+    def write(self, at: float, entry: int, ended: float) -> list[Step]:
+        """Locate a write that is acknowledged as ``entry`` at the time ``ended``. ``entry`` is 0 if it never is."""
+        leader = self.leader(at)
+        if steps := self._leadership(leader, at):
+            return steps
+        if 0 < entry <= leader.last and leader.term == self.leader(ended).term:
+            return self._commit(leader, entry, at, f"entry {entry}")
+        if (target := leader.transfer_target) and leader.commit == leader.last:
+            event = f"{leader.node} had committed its log, and held back new writes"
+            transfer = Step("consensus", target, "", f"the leadership transfer to {target}", leader.at, event)
+            if stopped := self._stopped(target, at):
+                return [transfer, stopped]
+            if self._acknowledged_at(leader, target, leader.last) <= at:
+                return [transfer]
+            return [transfer, self._replication(leader, target, leader.last, at, f"entry {leader.last}")]
+        if leader.commit < leader.last:  # the write is queued behind these entries, or is one of them
+            return self._commit(leader, leader.commit + 1, at, f"entry {leader.commit + 1}")
+        return [_disk(leader.node, leader.at, f"{leader.node} committed its last entry {leader.commit}")]
+
+    def read(self, at: float, node: str, began: float) -> list[Step]:
+        """Locate a read on ``node`` that has waited since ``began``."""
+        leader = self.leader(at)
+        if stopped := self._stopped(node, at):
+            return [stopped]
+        if steps := self._leadership(leader, at):
+            return steps
+        if node != leader.node:
+            request = _next(self._messages["read", node, leader.node], began)
+            if not request or request.sent > at:
+                if (state := self.state(node, at)).leader != leader.node:
+                    since = max(state.at, self._winner(leader).at)
+                    return [_network(leader.node, node, since, f"{leader.node} led, but {node} did not follow it")]
+                return [_disk(node, began, f"{node} queued the read")]
+            if at < _arrival(request):
+                return [_in_flight(request, "a ReadIndex request")]
+            began = request.received
+            response = _next(self._messages["index", leader.node, node], began)
+            if response and response.sent <= at:
+                if at < _arrival(response):
+                    return [_in_flight(response, "the read index")]
+                if self.state(node, at).last < response.last:
+                    return [self._delivery(leader, node, response.last, at, f"entry {response.last}")]
+                return [_disk(node, response.received, f"{node} received the read index {response.last}")]
+        what = f"a quorum to confirm that {leader.node} still leads"
+        return [Step("consensus", leader.node, "", what, began, f"the read reached {leader.node}")]
+
+    def _leadership(self, leader: NodeState, at: float) -> list[Step]:
+        """Return what every request waits for while there is no leader, or one that has not committed its no-op."""
+        count = bisect_right(self._vacancies, at, key=attrgetter("since"))
+        if count and at < (vacancy := self._vacancies[count - 1]).until:
+            return [Step("consensus", leader.node, "", "a leader", vacancy.since, vacancy.cause)]
+        winner = self._winner(leader)
+        if winner.at and leader.commit < winner.last:
+            return self._commit(leader, winner.last, at, f"the new leader's no-op (entry {winner.last})")
+        return []
+
+    def _commit(self, leader: NodeState, index: int, at: float, entry: str) -> list[Step]:
+        """Follow an entry to the voter that completes its quorum. ``entry`` is its name in the text."""
+        followers = (voter for voter in leader.voters if voter != leader.node)
+        acknowledged = {voter: self._acknowledged_at(leader, voter, index) for voter in followers}
+        voters = sorted(acknowledged, key=lambda voter: (acknowledged[voter], bool(self._stopped(voter, at))))
+        needed = len(leader.voters) // 2 + 1 - (leader.node in leader.voters)
+        steps = {
+            voter: self._replication(leader, voter, index, at, entry) for voter in voters if at < acknowledged[voter]
+        }
+        if needed and voters[needed - 1] in steps:
+            return [steps.pop(voters[needed - 1]), *steps.values()]
+        own_disk = _disk(leader.node, self.appended_at(leader, index), f"{leader.node} appended {entry}")
+        return [own_disk, *steps.values()]
+
+    def _acknowledged_at(self, leader: NodeState, follower: str, index: int) -> float:
+        return _arrival(_first_covering(self._acks_received[follower, leader.term], index))
+
+    def _stopped(self, node: str, at: float) -> Step | None:
+        state = self.state(node, at)
+        if state.role in ("down", "halted", "removed"):
+            event = {"down": "was killed", "halted": "halted", "removed": "was removed"}[state.role]
+            return Step("consensus", node, "", f"{node} to run again", state.at, f"{node} {event}")
+        for pause in self._pauses:
+            if pause.since <= at < pause.until and pause.text == f"pause {node}":
+                return Step("consensus", node, "", f"{node} to run again", pause.since, f"{node} was paused")
+        return None
+
+    def _replication(self, leader: NodeState, follower: str, index: int, at: float, entry: str) -> Step:
+        """Locate an entry on its round trip to a follower."""
+        ack = _first_covering(self._acks_sent[follower, leader.term], index)
+        stopped = self._stopped(follower, at)
+        if ack and ack.sent <= at and (ack.received or not stopped):
+            return _in_flight(ack, f"its acknowledgement of {entry}")
+        return stopped or self._delivery(leader, follower, index, at, entry)
+
+    def _delivery(self, leader: NodeState, follower: str, index: int, at: float, entry: str) -> Step:
+        """Locate an entry on its way to the disk of a running follower, or else the data that must get there first."""
+        state, carriers = self.state(follower, at), self._carriers[follower, leader.term, index]
+        chunk = _latest(self._messages["state", leader.node, follower], at)
+        if chunk and chunk.term == leader.term and state.last < chunk.last:
+            step = self._snapshot(chunk, at, f"a chunk of the snapshot that {follower} needs before {entry}")
+            return step._replace(what=f"a snapshot on {step.what}")
+        request = _latest(carriers, at)
+        if state.last >= index and state.term_at(index) == leader.term_at(index):
+            received = max((each.received for each in carriers if 0 < each.received <= at), default=state.at)
+            return _disk(follower, received, f"{follower} received {entry}{self._backlog(follower, request, index)}")
+        if state.recovering and not (request and at < request.received):
+            event = f"{follower} had found that it may have lost entries"
+            return Step("consensus", follower, "", f"{follower} to recover its log", state.at, event)
+        if request and at < _arrival(request):
+            again = " again" * (request is not carriers[0])
+            return _in_flight(request, f"{entry}{again}{self._backlog(follower, request, index)}")
+        rejection = request and _next(self._messages["rejection", follower, leader.node], request.received)
+        if request and not (rejection and rejection.sent <= at):
+            backlog = self._backlog(follower, request, index)
+            return _disk(follower, request.received, f"{follower} received {entry}{backlog}")
+        if rejection and at < _arrival(rejection):
+            return _in_flight(rejection, f"its rejection of {entry}")
+        return self._unsent(leader, follower, index, at, entry)
+
+    def _backlog(self, follower: str, request: Message | None, index: int) -> str:
+        """Name the earlier entries that a follower had not acknowledged when the leader sent it this one."""
+        ack = request and _latest(self._acks_sent[follower, request.term], request.sent)
+        count = index - 1 - ack.last if ack and ack.last else 0
+        return f" behind {count:,} unacknowledged {'entry' if count == 1 else 'entries'}" if count > 0 else ""
+
+    def _snapshot(self, chunk: Message, at: float, content: str) -> Step:
+        """Locate the latest chunk of a snapshot. The leader reads the next one when the response has arrived."""
+        if at < _arrival(chunk):
+            return _in_flight(chunk, content)
+        response = _next(self._messages["stored", chunk.target, chunk.source], chunk.received)
+        if not response or at < response.sent:
+            return _disk(chunk.target, chunk.received, f"{chunk.target} received {content}")
+        if at < _arrival(response):
+            return _in_flight(response, f"its response to {content}")
+        return _disk(chunk.source, response.received, f"{chunk.source} started to read {content}")
+
+    def _unsent(self, leader: NodeState, follower: str, index: int, at: float, entry: str) -> Step:
+        """Say why a leader has not sent an entry, or has not sent it again after a rejection."""
+        source, since = leader.node, self.appended_at(leader, index)
+        appends = self._messages["append", source, follower]
+        previous, following = _latest(appends, at), _next(appends, at)
+        if previous and at < previous.received:
+            return _network(source, follower, since, f"{source} queued {entry} behind earlier data")
+        connections = (time for time, *nodes in self._run.connections if {source, follower} == set(nodes))
+        if not following or any(at <= time <= following.sent for time in connections):
+            return _network(source, follower, since, f"{source} had {entry}, but no connection to {follower}")
+        if self.state(follower, at).last < leader.first:
+            return _disk(source, since, f"{source} had {entry}, but had to read a snapshot for {follower} first")
+        return _disk(source, since, f"{source} appended {entry}")

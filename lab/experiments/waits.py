@@ -1,0 +1,175 @@
+"""Explains the long waits of clients by the steps of their requests, and measures how far the followers lag."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right, insort
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from itertools import pairwise
+from operator import attrgetter
+from statistics import median
+from typing import NamedTuple
+
+from ..units import duration
+from .measures import Wait, read_waits, write_waits
+from .request_path import RequestPaths, Step
+from .run import Run
+
+_MIN_WAIT_SECONDS = 0.01
+_MIN_SHARE = 0.1  # of a wait, for a cause to be listed
+
+
+class Cause(NamedTuple):
+    """The total time that a request has spent in steps of one kind. ``step`` is the longest of these, and ``others``
+    are the steps of the other missing voters at that time. ``conditions`` are the statements that affect ``step``."""
+
+    seconds: float
+    step: Step
+    step_seconds: float
+    conditions: list[str]
+    others: list[Step]
+
+
+class ExplainedWait(NamedTuple):
+    """A wait for a ``request``, which is a write or a read, with its causes from the longest to the shortest."""
+
+    request: str
+    wait: Wait
+    causes: list[Cause]
+
+
+class Lag(NamedTuple):
+    """The most ``entries`` of the leader's log that ``node`` has lacked, the first time ``at`` which it did, and the
+    age in ``seconds`` of the oldest of them then."""
+
+    node: str
+    entries: int
+    at: float
+    seconds: float
+    entries_at_end: int
+
+
+def explain_waits(run: Run) -> list[ExplainedWait]:
+    """Explain the long waits in order of time. Of concurrent writes, or concurrent reads on a node, only the longest
+    one is followed. Complete servers record no events to follow."""
+    if not run.states:
+        return []
+    paths = RequestPaths(run)
+    events = {state.at for state in run.states}
+    events.update(at for message in run.messages for at in (message.sent, message.received))
+    events.update(at for fault in run.faults for at in (fault.since, fault.until))
+    times = sorted(events)
+    waits = [("write", wait) for wait in _longest(write_waits(run))]
+    reads = list(read_waits(run))
+    for node in run.experiment.nodes:
+        waits += [("read", wait) for wait in _longest(wait for wait in reads if wait.node == node)]
+    explained = [ExplainedWait(request, wait, _causes(run, paths, times, request, wait)) for request, wait in waits]
+    return sorted(explained, key=attrgetter("wait"))
+
+
+def _longest(waits: Iterable[Wait]) -> list[Wait]:
+    """Return the long waits that overlap no longer one."""
+    chosen: list[Wait] = []
+    for wait in sorted((wait for wait in waits if wait.seconds >= _MIN_WAIT_SECONDS), key=lambda wait: -wait.seconds):
+        count = bisect_left(chosen, wait.until, key=attrgetter("since"))
+        if not count or chosen[count - 1].until <= wait.since:
+            insort(chosen, wait)
+    return chosen
+
+
+def _causes(run: Run, paths: RequestPaths, times: Sequence[float], request: str, wait: Wait) -> list[Cause]:
+    """Locate the request between each two events, and add up the time by what it waits for."""
+    seconds: defaultdict[str, defaultdict[Step, float]] = defaultdict(lambda: defaultdict(float))
+    last_seen: dict[Step, tuple[float, list[Step]]] = {}
+    inner = times[bisect_right(times, wait.since) : bisect_left(times, wait.until)]
+    for start, end in pairwise([wait.since, *inner, wait.until]):
+        at = (start + end) / 2
+        step, *others = (
+            paths.write(at, wait.entry, wait.until) if request == "write" else paths.read(at, wait.node, wait.since)
+        )
+        seconds[step.what][step] += end - start
+        last_seen[step] = end, others
+    causes = []
+    for steps in seconds.values():
+        step = max(steps, key=steps.__getitem__)
+        end, others = last_seen[step]
+        conditions = _conditions(run, step, min(wait.since, step.since), end)
+        causes.append(Cause(sum(steps.values()), step, steps[step], conditions, others))
+    return sorted(causes, key=lambda cause: -cause.seconds)
+
+
+def _conditions(run: Run, step: Step, since: float, until: float) -> list[str]:
+    """Return the latest statement of each kind that has affected the link or disk of a step in this interval."""
+    links = {(step.node, step.target), (step.target, step.node)}
+    latest = {
+        (condition.text.split()[0], link): condition
+        for condition in sorted(run.conditions, key=attrgetter("since"))
+        if condition.since < until and since < condition.until
+        for link in sorted(links.intersection(condition.links))
+    }
+    end = min(until, run.experiment.end) - _MIN_WAIT_SECONDS
+    return [each.text + f" until {each.until:.2f} s" * (each.until < end) for each in dict.fromkeys(latest.values())]
+
+
+def describe_waits(run: Run) -> list[str]:
+    """Return lines on the longest of the waits that have the same main cause, and occur during the same faults."""
+    groups: defaultdict[tuple[object, ...], list[ExplainedWait]] = defaultdict(list)
+    for each in explain_waits(run):
+        request, wait, (cause, *_) = each
+        faults = frozenset(fault.text for fault in run.faults if fault.since < wait.until and wait.since < fault.until)
+        # Followers with equal conditions take turns in completing the quorum.
+        subject = tuple(text.partition(" until ")[0] for text in cause.conditions) or cause.step.what
+        groups[wait.node if request == "read" else "", cause.step.resource, subject, faults].append(each)
+    return [line for group in groups.values() for line in _describe(run, group)]
+
+
+def _describe(run: Run, group: Sequence[ExplainedWait]) -> Iterator[str]:
+    request, wait, causes = max(group, key=lambda each: each.wait.seconds)
+    subject = "A write" if request == "write" else f"A read on {wait.node}"
+    period = f"from {wait.since:.2f} s to {wait.until:.2f} s" + ", without a response" * (not wait.entry)
+    yield f"{subject} waited {duration(wait.seconds)}, {period}, longest for {causes[0].step.what}:"
+    for position, (seconds, step, step_seconds, conditions, others) in enumerate(causes):
+        if not position or seconds >= _MIN_SHARE * wait.seconds:
+            settings = f" ({'; '.join(conditions)})" if conditions else ""
+            part = f"{duration(step_seconds)} of it " * (step_seconds < (1 - _MIN_SHARE) * seconds)
+            yield f"    {duration(seconds):>8}   {step.resource}: {_describe_step(step, part)}{settings}"
+        if not position:
+            yield from (f"{'':15}meanwhile also for {_describe_step(other)}" for other in others)
+    if len(group) > 1:
+        typical = duration(median(each.wait.seconds for each in group))
+        period = f"from {group[0].wait.since:.2f} s to {group[-1].wait.until:.2f} s"
+        yield f"    It is the longest of {len(group)} such waits {period}. Their median is {typical}."
+
+
+def _describe_step(step: Step, part: str = "") -> str:
+    return f"{step.what}, {part}since {step.since:.2f} s, when {step.event}"
+
+
+def follower_lags(run: Run) -> list[Lag]:
+    """Return the lag of each node that has been a follower or a learner, including the time when it was down."""
+    paths, lags = RequestPaths(run), dict[str, Lag]()
+    for at in dict.fromkeys(state.at for state in run.states):
+        leader = paths.leader(at)
+        for node in (*leader.voters, *leader.learners) if leader.role == "leader" else ():
+            entries = max(leader.last - (last := paths.state(node, at).last), 0)
+            if node != leader.node and (node not in lags or entries > lags[node].entries):
+                age = at - paths.appended_at(leader, last + 1) if entries else 0.0
+                lags[node] = Lag(node, entries, at, age, entries)
+            elif node in lags and entries != lags[node].entries_at_end:
+                lags[node] = lags[node]._replace(entries_at_end=entries)
+    return [lags[node] for node in run.experiment.nodes if node in lags]
+
+
+def describe_lags(run: Run) -> list[str]:
+    """Return a heading and a line for each follower."""
+    lines = [
+        f"    {lag.node:<10}{lag.entries:>10,}   at {lag.at:.2f} s"
+        + f" ({duration(lag.seconds)} behind)" * (lag.seconds >= _MIN_WAIT_SECONDS)
+        + f", and {lag.entries_at_end:,} at the end"
+        for lag in follower_lags(run)
+    ]
+    return (
+        ["Largest lag of each follower, in entries of the leader's log that its own log lacked:", *lines]
+        if lines
+        else []
+    )

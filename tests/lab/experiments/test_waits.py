@@ -1,0 +1,83 @@
+"""The report names what a client has waited for, on which node, and since which event."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+from caveau.lab.experiments.report import details
+from caveau.tests.lab.simulation.test_statements import measured, report, simulate
+
+CASES = {
+    "slow follower": (
+        "writers = 2 of 64KB every 40ms; disk-delay n3 = 200ms; at 1s: kill n2; at 2.5s: end",
+        "disk: the disk of n3, since 1.0",
+        "unacknowledged entries (disk-delay n3 = 200ms)",
+        "meanwhile also for n2 to run again, since 1.00 s, when n2 was killed",
+    ),
+    "slow leader": (
+        "kill n3; at 90ms for 100ms: disk-delay n1 = 300ms; at 500ms: end",
+        "disk: the disk of n1, since 0.10 s, when n1 appended entry 9 (disk-delay n1 = 300ms until 0.19 s)",
+    ),
+    "nearest quorum": (
+        "rtt n1 | n2 = 90ms; rtt n1 | n3 = 30ms; at 300ms: end",
+        "longest for the link between n1 and n3",
+    ),
+    "lost acknowledgement": (
+        "kill n2; at 10ms: drop AppendEntriesResponse; at 300ms: end",
+        "without a response",
+        "when n3 sent its acknowledgement of entry 8, which was dropped",
+    ),
+    "retransmission": (
+        "kill n2; at 10ms for 300ms: partition n1 | n3; at 800ms: end",
+        "when n1 sent entry 8 (rtt = 1ms; partition n1 | n3 until 0.31 s)",
+    ),
+    "snapshot": (
+        "at 10ms for 300ms: kill n3; at 10ms for 100ms: writers = 3 of 512KB every 200ms; at 200ms: snapshot all; "
+        "bandwidth n1 -> n3 = 4MB/s; at 620ms: kill n2; at 1.3s: end",
+        "longest for a snapshot on the link between n1 and n3",
+    ),
+    "election": ("at 10ms: kill n1; at 1s: end", "consensus: a leader, since 0.01 s, when n1 was killed"),
+    "no-op": (
+        "drop no-op; at 10ms: transfer n2; at 300ms: end",
+        "when n2 sent the new leader's no-op (entry 8), which was dropped",
+    ),
+    "transfer": (
+        "at 10ms: transfer n2; when n1 sends TimeoutNow: pause n2; at 300ms: end",
+        "longest for the leadership transfer to n2",
+        "when n2 was paused",
+    ),
+    "read": (
+        "readers = 1 on n3 every 20ms; at 10ms: disk-delay n3 = 100ms; at 400ms: end",
+        "A read on n3 waited",
+        "longest for the disk of n3",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_the_report_explains_a_wait(name):
+    experiment, *sentences = CASES[name]
+    text = report(simulate(*experiment.split(";")))
+    assert [sentence for sentence in sentences if sentence not in text] == [], text
+
+
+def test_the_causes_in_json_add_up_to_the_wait():
+    run = simulate("rtt = 40ms", "disk-delay = 20ms", "at 300ms: end")
+    wait = json.loads(json.dumps(details(run)))["waits"][0]
+    seconds = [(cause["resource"], cause["seconds"]) for cause in wait["causes"]]
+    assert seconds[:2] == [("network", pytest.approx(0.04, abs=0.001)), ("disk", pytest.approx(0.021, abs=0.001))]
+    assert sum(part for _, part in seconds) == pytest.approx(wait["until"] - wait["since"])
+    assert report(run).count("A write waited") == 1
+
+
+def test_a_follower_that_no_write_waits_for_shows_only_as_lag():
+    text = report(simulate("at 10ms for 500ms: pause n3", "at 700ms: end"))
+    assert "A write waited" not in text
+    assert "n3                 9   at 0.47 s (415 ms behind), and 0 at the end" in text
+
+
+def test_a_bandwidth_applies_until_it_ends_even_to_queued_data():
+    writers = "nodes = 2", "writers = 1 of 100KB every 1s", "at 300ms: end"
+    assert measured(simulate(*writers, "bandwidth = 8Mbit/s"), "wait") == pytest.approx(0.1024, abs=0.005)
+    assert measured(simulate(*writers, "at 0s for 200ms: bandwidth = 1KB/s"), "wait") == pytest.approx(0.2, abs=0.005)
