@@ -17,6 +17,14 @@ from .run import Run
 
 _MIN_WAIT_SECONDS = 0.01
 _MIN_SHARE = 0.1  # of a wait, for a cause to be listed
+_NOTES = {
+    "disk-delay": "A node finishes a running sync before it syncs newer entries. Each new log segment (1 MiB in a "
+    "simulation) takes additional syncs.",
+    "loss": "TCP holds back all later data until it has retransmitted a lost packet, which can take over 200 ms.",
+    "partition": "TCP doubles the pause between retransmissions, so a link can stay silent after its partition ends.",
+    "bandwidth": "Entries, snapshots and heartbeats share one queue, and a leader resends entries after a rejection.",
+}
+"""Why a statement can delay a request for longer than its value suggests."""
 
 
 class Cause(NamedTuple):
@@ -120,7 +128,9 @@ def describe_waits(run: Run) -> list[str]:
         # Followers with equal conditions take turns in completing the quorum.
         subject = tuple(text.partition(" until ")[0] for text in cause.conditions) or cause.step.what
         groups[wait.node if request == "read" else "", cause.step.resource, subject, faults].append(each)
-    return [line for group in groups.values() for line in _describe(run, group)]
+    keywords = {text.split()[0] for first, *_ in groups.values() for text in first.causes[0].conditions}
+    notes = [note for keyword, note in _NOTES.items() if keyword in keywords]
+    return [line for group in groups.values() for line in _describe(run, group)] + notes
 
 
 def _describe(run: Run, group: Sequence[ExplainedWait]) -> Iterator[str]:

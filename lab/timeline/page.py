@@ -57,7 +57,8 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
             [name, format_measure(name, MEASURES[name].evaluate(run)), MEASURES[name].text]
             for name in applicable_measures(run)
         ],
-        "note": "\n".join([*conclusions(run), *describe_waits(run), stall_note(run).replace("\n", " ")]).strip(),
+        "note": "\n".join([*conclusions(run), stall_note(run).replace("\n", " ")]).strip(),
+        "waits": "\n".join(describe_waits(run)),
         "wrong": failures(run),
         "every": every,
         "faults": _rows(run.faults),

@@ -40,7 +40,8 @@ def test_election_timeline(chromium, accessible, tmp_path):
     chromium.click("Play")
     chromium.click("Stop")
     chromium.click("Step back")
-    chromium.run("document.querySelector('summary').click()")
+    chromium.run("document.querySelectorAll('summary').forEach((summary) => summary.click())")
+    chromium.wait_for_text("longest for the link between n1 and n")
     chromium.wait_for_text("<i>fast</i>")
 
 

@@ -14,6 +14,7 @@ CASES = {
         "disk: the disk of n3, since 1.0",
         "unacknowledged entries (disk-delay n3 = 200ms)",
         "meanwhile also for n2 to run again, since 1.00 s, when n2 was killed",
+        "Each new log segment",
     ),
     "slow leader": (
         "kill n3; at 90ms for 100ms: disk-delay n1 = 300ms; at 500ms: end",
@@ -40,7 +41,7 @@ CASES = {
     "election": ("at 10ms: kill n1; at 1s: end", "consensus: a leader, since 0.01 s, when n1 was killed"),
     "no-op": (
         "drop no-op; at 10ms: transfer n2; at 300ms: end",
-        "when n2 sent the new leader's no-op (entry 8), which was dropped",
+        "when n2 sent the new leader's no-op (entry 8) again, which was dropped",
     ),
     "transfer": (
         "at 10ms: transfer n2; when n1 sends TimeoutNow: pause n2; at 300ms: end",
