@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import partial
 from sys import intern
 from typing import Annotated, Any
 
@@ -16,7 +15,7 @@ from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import delete, patch, read, update
 from ...framework.toolkit.kv_backend import noop_handler
-from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES, load_for_response
+from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ...framework.wire import INT, MAP, Wire
 from .authors import author, prune_authors
 from .paths import check_writable
@@ -159,16 +158,19 @@ class DataRoutes(SecretStore):
                 break
             if not is_readable(version, self.clock.time()):
                 return secret.describe_version(number), None
-            data = await load_for_response(req, partial(self.load_data, req.storage, p.path, number))
-            if data is not None and len(data) <= SMALL_RESPONSE_BYTES:
+            data = await self.load_data(req.storage, p.path, number)
+            if data is None:
+                # Reads are not transactional, so the version may have been destroyed or pruned between the two reads.
+                # Reload the metadata and retry; if it is unchanged, the data is really missing.
+                before, secret = secret, await self.load_secret(req.storage, p.path)
+                if secret == before:
+                    raise CaveauError(f"the data of version {number} is missing from storage")
+            elif len(data) > SMALL_RESPONSE_BYTES and (waiting := req.reserve_memory(len(data))) is not None:
+                del data  # waiting requests must not hold a copy each
+                await waiting  # at most once for each request
+                secret = await self.load_secret(req.storage, p.path)
+            else:
                 return secret.describe_version(number), data
-            # Reads are not transactional, so the version may have been destroyed or pruned between the two reads, or
-            # even replaced while a large one waited for memory. Reload the metadata, and retry if it has changed.
-            before, secret = secret, await self.load_secret(req.storage, p.path)
-            if data is not None and secret is not None and secret.get_version(number) == version:
-                return secret.describe_version(number), data
-            if secret == before:
-                raise CaveauError(f"the data of version {number} is missing from storage")
         raise NotFound
 
     def _add_version(self, req: Request, path: str, secret: Secret, config: Config, data: bytes) -> dict[str, Any]:

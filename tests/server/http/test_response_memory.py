@@ -206,14 +206,15 @@ async def test_a_forwarded_read_does_not_wait_beyond_the_time_limit():
         assert (await read(waiting)).status == 503
 
 
-async def test_a_secret_that_is_replaced_while_its_read_waits_comes_with_its_own_metadata(readers):
+@pytest.mark.parametrize("replacement", [secret("c"), {"a": "b"}], ids=["large", "small"])
+async def test_a_secret_that_is_replaced_while_its_read_waits_comes_with_its_own_metadata(readers, replacement):
     await readers.server.call("update", "kv-v2/data/c", {"data": secret("b")})
     first = await readers.start("kv/a")
     await readers.start("kv/b")
     waiting = await readers.start("kv-v2/data/c", waits=True)
     await readers.server.call("delete", "kv-v2/metadata/c")
     readers.server.clock.advance(1)
-    await readers.server.call("update", "kv-v2/data/c", {"data": secret("c")})
+    await readers.server.call("update", "kv-v2/data/c", {"data": replacement})
     await readers.server.call("update", "kv-v2/delete/c", {"versions": [1]})
     await received(first)
     assert (await read(waiting)).status == 404
