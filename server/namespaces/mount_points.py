@@ -20,7 +20,6 @@ class MountPoints:
         if self._entries.pop(old_point, None) is not None:
             del self._sorted[bisect_left(self._sorted, old_point)]
         if entry is not None:
-            self.replace(entry.point, None)  # a concurrent request may have moved the mount there already
             self._entries[entry.point] = entry
             insort(self._sorted, entry.point)
 

@@ -253,7 +253,9 @@ class MountTable:
 
     async def replace(self, view: View, old: Mount, entry: MountEntry) -> None:
         """Store the changed entry of a mount, and apply it when the transaction commits. ``entry`` must be derived from
-        the result of ``stored_entry`` in the same transaction."""
+        the result of ``stored_entry`` in the same transaction. Raises InvalidRequest."""
+        if (await self.stored_entry(view, old)).point != old.point:  # the router learns of a move once it is durable
+            raise InvalidRequest(f"the mount at {old.point} has just been moved")
         self._save(view, entry, old_point=old.point)
         if entry.table == "auth" and entry.point != old.point:
             await follow_mount(self._policies, self._router, self._store, view, entry)

@@ -116,7 +116,10 @@ async def test_no_path_is_given_away_while_an_entry_is_damaged(held):
         await create(server, "mounts/b/c")
 
 
-async def test_a_path_can_be_reused_after_its_mount_was_tuned_while_it_moved(held, monkeypatch):
+@pytest.mark.parametrize(
+    ("path", "data"), [("sys/mounts/a/tune", {"description": "new"}), ("sys/remount", {"from": "a", "to": "c"})]
+)
+async def test_a_mount_cannot_be_changed_under_its_old_path_while_it_moves(held, monkeypatch, path, data):
     server, store = held
     await create(server, "mounts/a")
     depends_on = create_autospec(Transaction._depends_on, side_effect=Transaction._depends_on)
@@ -124,10 +127,12 @@ async def test_a_path_can_be_reused_after_its_mount_was_tuned_while_it_moved(hel
     store.hold()
     moving = asyncio.create_task(server.call("update", "sys/remount", {"from": "a", "to": "b"}))
     await store.holds.wait()
-    tuning = asyncio.create_task(server.call("update", "sys/mounts/a/tune", {"description": "new"}))
+    changing = asyncio.create_task(server.call("update", path, data))
     await eventually(lambda: depends_on.called)
     store.released.set()
-    await asyncio.gather(moving, tuning)
+    _, result = await asyncio.gather(moving, changing, return_exceptions=True)
+    assert {"a/", "b/", "c/"} & (await server.call("read", "sys/mounts")).data.keys() == {"b/"}
+    assert isinstance(result, InvalidRequest)
     await server.call("delete", "sys/mounts/b")
     await create(server, "mounts/b")
 
