@@ -18,7 +18,7 @@ SILENCE_SECONDS = 3.5
 interval, so that a leader that is cut off steps down before it is replaced."""
 _RECONNECT_GRACE_SECONDS = 0.6  # after an outage of the database, for the leader to reconnect too
 _EXCLUSIVE_GRACE_SECONDS = 1.0  # for an exclusive server that has lost its connection to take its lock again
-_EXCLUSIVE_OUTAGE_SECONDS = 12.0  # a release without leases stays active for up to 10 s without the database
+_EXCLUSIVE_OUTAGE_SECONDS = 12.0  # an exclusive server waits for up to 10 s for the database
 
 
 class Election:
