@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.storage.inmem import InmemStore
-from caveau.storage.walk import key_batches
+from caveau.storage.walk import key_batches, list_keys
 
 KEYS = sorted(["a", "a-", "a/", "a//b", "a/b", "a/c/", "a/c/d/e", "a/c0", "a0", "é/日本", "z"])
 
@@ -19,3 +19,4 @@ async def test_a_walk_continues_after_any_key(prefix, limit):
     for after in ("", "a/c/d", "b", *KEYS):
         walked = [key async for keys in key_batches(minimal, prefix, after, limit) for key in keys]
         assert walked == [key for key in KEYS if key.startswith(prefix) and key > after]
+        assert await list_keys(minimal, prefix, after, limit) == walked[:limit]

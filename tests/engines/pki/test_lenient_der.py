@@ -171,3 +171,11 @@ async def test_name_constraints_that_are_not_der_are_enforced(pki):
     assert await pki.issue(common_name="printer.home.arpa")
     with pytest.raises(InvalidRequest, match="name constraints"):
         await pki.issue()
+
+
+def test_deep_nesting_is_rejected_without_exhausting_the_stack():
+    nested = b""
+    for _ in range(2000):
+        nested = sequence(nested)
+    with pytest.raises(ValueError, match=r"not a structure of X\.509"):
+        load_crl(sequence(sequence(tlv(2, b"\1"), sequence(), nested), sequence(), tlv(3, b"\0")))

@@ -95,6 +95,18 @@ async def test_creating_reads_no_other_mount_or_namespace(monkeypatch):
         assert standby.tenant.router.get("mounts7/")
 
 
+async def test_the_paths_below_a_moved_or_disabled_mount_are_free(held):
+    server, _ = held
+    await create(server, "mounts/a")
+    await create(server, "mounts/unrelated")
+    await server.call("update", "sys/remount", {"from": "a", "to": "b"})
+    await create(server, "mounts/a/below")
+    with pytest.raises(InvalidRequest):
+        await create(server, "mounts/b/below")
+    await server.call("delete", "sys/mounts/b")
+    await create(server, "mounts/b/below")
+
+
 def test_an_entry_that_is_being_changed_is_ignored():
     first, second = MountEntry.new("a/b/", "kv"), MountEntry.new("a/c/", "kv")
     points = MountPoints([first, second])

@@ -36,7 +36,8 @@ def test_a_problem_is_reported_after_minutes_then_daily_and_at_its_end():
     assert phone.during(DELAY + MINUTE, "audit") == [(["audit"], [])]
     assert phone.during(3 * DAY, "audit") == [(["audit"], [])] * 3
     assert phone.during(DELAY) == []
-    assert phone.during(DAY) == [([], ["audit"])]
+    assert phone.during(2 * DAY) == [([], ["audit"])]
+    assert phone.during(3600, "audit") + phone.during(3600) == [(["audit"], []), ([], ["audit"])]
 
 
 def test_problems_with_one_cause_share_their_messages():
