@@ -114,6 +114,7 @@ nav:
       - benchmarks.md
       - contributing.md
       - maintaining.md
+      - internals.md
       - Appendices: []
   - Operations:
       - troubleshooting.md

@@ -1,4 +1,4 @@
-"""Write the kernel's reading list, and the table of the server's areas with their imports, into docs/design.md.
+"""Write the kernel's reading list, and the table of the server's areas with their imports, into docs/internals.md.
 
 The areas are in the order of the layers in pyproject.toml. Imports for type annotations count.
 """
@@ -14,7 +14,7 @@ from pathlib import Path
 from caveau.tests.kernel.declaration import COVERED, DECLARATION, KERNEL, ROOT, TRUSTED, files
 
 SERVER = ROOT / "server"
-PAGE = ROOT / "docs" / "design.md"
+PAGE = ROOT / "docs" / "internals.md"
 
 
 def packages() -> list[str]:
@@ -81,7 +81,7 @@ def reading_list() -> str:
 
 
 def page() -> str:
-    """Return the text of docs/design.md with its generated sections up to date."""
+    """Return the text of docs/internals.md with its generated sections up to date."""
     text = PAGE.read_text()
     for name, section in {"kernel": reading_list(), "packages": table()}.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->\n"
