@@ -53,7 +53,7 @@ def touched(monkeypatch):
         original = getattr(kind, method)
 
         def recording(self, key="", *args, **kwargs):
-            if IN_REQUEST.get():
+            if IN_REQUEST.get() and "/core/path-" not in key:  # ``path_conflict_key`` is only a lock for a whole folder
                 keys.add(key)
             return original(self, key, *args, **kwargs)
 
