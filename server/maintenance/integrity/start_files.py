@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import ssl
+import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
@@ -69,7 +70,7 @@ def _prepare_rereading(paths: Sequence[str]) -> bool:
         with suppress(OSError):  # reading the file reports it
             if exists(path) and not (is_file(path) or is_directory(path)):
                 return False
-            if hasattr(os, "posix_fadvise"):
+            if sys.platform == "linux":
                 with path.open("rb") as file:
                     os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     return bool(paths)
