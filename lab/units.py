@@ -1,4 +1,4 @@
-"""Formats durations and lists for display."""
+"""Formats durations, sizes and lists for display."""
 
 from __future__ import annotations
 
@@ -12,6 +12,10 @@ def duration(seconds: float) -> str:
 def digits(seconds: float) -> int:
     """Return the number of decimals with which to show this duration in milliseconds."""
     return 0 if seconds >= 0.02 else 1 if seconds >= 0.002 else 2
+
+
+def byte_size(size: int) -> str:
+    return f"{round(size / 1024, 1):g} KB" if size >= 1024 else f"{size} B"
 
 
 def enumeration(words: Sequence[str], conjunction: str = "and") -> str:

@@ -57,12 +57,13 @@ def _starting_at(period: Period, since: float) -> Period:
 
 class Wait(NamedTuple):
     """The time that a client has waited for a successful response, including retries. ``entry`` is that of the response
-    from ``node``, or 0 if none came before the client stopped."""
+    from ``node``, or 0 if none came before the client stopped. ``size`` is that of a written value, in bytes."""
 
     since: float
     until: float
     node: str = ""
     entry: int = 0
+    size: int = 0
 
     @property
     def seconds(self) -> float:
@@ -78,7 +79,7 @@ def _closed_loop_waits(periods: Sequence[Period], requests: Sequence[Write] | Se
         for client in range(period.first, period.last + 1):
             since = period.since
             for at, node, entry in (*sorted(completions[client]), (period.until, period.node, 0)):
-                yield Wait(since, min(at, period.until), node, entry if at <= period.until else 0)
+                yield Wait(since, min(at, period.until), node, entry if at <= period.until else 0, period.size)
                 since = at + period.pause
 
 
@@ -97,7 +98,7 @@ def _open_loop_waits(run: Run) -> Iterator[Wait]:
         response = period.until, "", 0
         for number in reversed(range(ceil((period.until - period.since) * period.rate))):
             response = acknowledged.get(number, response)
-            yield Wait(period.since + number / period.rate, *response)
+            yield Wait(period.since + number / period.rate, *response, period.size)
 
 
 def latencies(run: Run) -> list[float]:

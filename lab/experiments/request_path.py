@@ -5,14 +5,17 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import takewhile
 from math import inf
 from operator import attrgetter
 from typing import NamedTuple
 
+from ..units import byte_size
 from .leaderless import vacancies
 from .run import Message, NodeState, Run
 
 _AT, _SENT, _LAST = attrgetter("at"), attrgetter("sent"), attrgetter("last")
+_MIN_NAMED_ENTRY_BYTES = 1024
 
 
 class Step(NamedTuple):
@@ -80,11 +83,15 @@ class RequestPaths:
             self._states[state.node].append(state)
             if state.role == "leader" and (not self._winners or state.term > self._winners[-1].term):
                 self._winners.append(state)
+        self._entry_bytes: dict[tuple[int, int], int] = {  # by term and index, for committed entries
+            (self.state(node, at).term, trace["index"]): trace["size"] for at, node, trace in run.stages
+        }
         self._messages: defaultdict[tuple[str, str, str], list[Message]] = defaultdict(list)
         self._carriers: defaultdict[tuple[str, int, int], list[Message]] = defaultdict(list)
         # By follower and term: the acknowledgements that have raised its match index, as sent and as received
         self._acks_sent: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
         self._acks_received: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
+        self._link_backlogs: dict[Message, str] = {}  # a cache, because a request is located many times
         for message in run.messages:
             self._index(message)
 
@@ -125,8 +132,9 @@ class RequestPaths:
         leader = self.leader(at)
         if steps := self._leadership(leader, at):
             return steps
-        if 0 < entry <= leader.last and leader.term == self.leader(ended).term:
-            return self._commit(leader, entry, at, f"entry {entry}")
+        is_entry_known = entry > 0 and leader.term == self.leader(ended).term
+        if is_entry_known and entry <= leader.last:
+            return self._commit(leader, entry, at, self._entry_name(leader, entry))
         if (target := leader.transfer_target) and leader.commit == leader.last:
             event = f"{leader.node} had committed its log, and held back new writes"
             transfer = Step("consensus", target, "", f"the leadership transfer to {target}", leader.at, event)
@@ -136,8 +144,14 @@ class RequestPaths:
                 return [transfer]
             return [transfer, self._replication(leader, target, leader.last, at, f"entry {leader.last}")]
         if leader.commit < leader.last:  # the write is queued behind these entries, or is one of them
-            return self._commit(leader, leader.commit + 1, at, f"entry {leader.commit + 1}")
+            name = "the preceding " * is_entry_known + self._entry_name(leader, leader.commit + 1)
+            return self._commit(leader, leader.commit + 1, at, name)
         return [_disk(leader.node, leader.at, f"{leader.node} committed its last entry {leader.commit}")]
+
+    def _entry_name(self, leader: NodeState, index: int) -> str:
+        """Name an entry with its size, which can exceed that of a write because concurrent writes share an entry."""
+        size = self._entry_bytes.get((leader.term, index), 0)
+        return f"entry {index}" + f" of {byte_size(size)}" * (size >= _MIN_NAMED_ENTRY_BYTES)
 
     def read(self, at: float, node: str, began: float) -> list[Step]:
         """Locate a read on ``node`` that has waited since ``began``."""
@@ -218,29 +232,49 @@ class RequestPaths:
         if chunk and chunk.term == leader.term and state.last < chunk.last:
             step = self._snapshot(chunk, at, f"a chunk of the snapshot that {follower} needs before {entry}")
             return step._replace(what=f"a snapshot on {step.what}")
-        request = _latest(carriers, at)
+        # Of several copies in transit, the first one is nearest to the follower.
+        request = next((each for each in carriers if each.sent <= at < each.received), _latest(carriers, at))
         if state.last >= index and state.term_at(index) == leader.term_at(index):
             received = max((each.received for each in carriers if 0 < each.received <= at), default=state.at)
-            return _disk(follower, received, f"{follower} received {entry}{self._backlog(follower, request, index)}")
+            return _disk(follower, received, f"{follower} received {entry}{self._disk_backlog(state, request, index)}")
         if state.recovering and not (request and at < request.received):
             event = f"{follower} had found that it may have lost entries"
             return Step("consensus", follower, "", f"{follower} to recover its log", state.at, event)
         if request and at < _arrival(request):
             again = " again" * (request is not carriers[0])
-            return _in_flight(request, f"{entry}{again}{self._backlog(follower, request, index)}")
+            if request not in self._link_backlogs:
+                self._link_backlogs[request] = self._link_backlog(request)
+            return _in_flight(request, f"{entry}{again}{self._link_backlogs[request]}")
         rejection = request and _next(self._messages["rejection", follower, leader.node], request.received)
         if request and not (rejection and rejection.sent <= at):
-            backlog = self._backlog(follower, request, index)
+            backlog = self._disk_backlog(state, request, index)
             return _disk(follower, request.received, f"{follower} received {entry}{backlog}")
         if rejection and at < _arrival(rejection):
             return _in_flight(rejection, f"its rejection of {entry}")
         return self._unsent(leader, follower, index, at, entry)
 
-    def _backlog(self, follower: str, request: Message | None, index: int) -> str:
-        """Name the earlier entries that a follower had not acknowledged when the leader sent it this one."""
-        ack = request and _latest(self._acks_sent[follower, request.term], request.sent)
-        count = index - 1 - ack.last if ack and ack.last else 0
+    def _disk_backlog(self, follower: NodeState, request: Message | None, index: int) -> str:
+        """Name the earlier entries that a follower had not acknowledged when the leader sent it this one, apart from
+        those that a snapshot has replaced."""
+        ack = request and _latest(self._acks_sent[follower.node, request.term], request.sent)
+        count = index - 1 - max(ack.last, follower.first) if ack and ack.last else 0
         return f" behind {count:,} unacknowledged {'entry' if count == 1 else 'entries'}" if count > 0 else ""
+
+    def _link_backlog(self, request: Message) -> str:
+        """Name the entries that were in transit on the connection when ``request`` was sent. Every copy counts, because
+        every copy takes bandwidth."""
+        appends, link = self._messages["append", request.source, request.target], {request.source, request.target}
+        opened = (time for time, *nodes in self._run.connections if time <= request.sent and link == set(nodes))
+        first = bisect_left(appends, max(opened, default=-inf), key=_SENT)
+        end = appends.index(request, bisect_left(appends, request.sent, key=_SENT))
+        earlier = (appends[position] for position in reversed(range(first, end)))
+        ahead = takewhile(lambda each: request.sent < _arrival(each), earlier)
+        entries = [index for each in ahead if not each.dropped for index in range(each.first, each.last + 1)]
+        if not entries:
+            return ""
+        copies = len(entries) - len(set(entries))
+        text = f" behind {len(entries):,} {'entry' if len(entries) == 1 else 'entries'} in transit"
+        return text + f", {copies:,} of them redundant" * (copies > 0)
 
     def _snapshot(self, chunk: Message, at: float, content: str) -> Step:
         """Locate the latest chunk of a snapshot. The leader reads the next one when the response has arrived."""

@@ -181,4 +181,4 @@ def _without_repetitions(run: Run, events: Sequence[tuple[float, str]]) -> Itera
         groups.setdefault((bisect_right(boundaries, at), _POSITION.sub("", text)), []).append((at, text))
     for (at, text), *repetitions in groups.values():
         until = f" until {repetitions[-1][0]:.2f} s" if repetitions and repetitions[-1][0] > at + 0.01 else ""
-        yield at, f"{text} ({len(repetitions) + 1} times{until})" if repetitions else text
+        yield at, f"{text} (first of {len(repetitions) + 1} times{until})" if repetitions else text

@@ -41,7 +41,7 @@ CONDITIONS = {
     "clock-rate": Keyword(
         "How fast a node's clock and timers run, from 0.01 to 10. At 0.8, they are 20 % slow. Requires `-seed`",
         "clock-rate n1 = 0.8"),
-    "size": Keyword("The default size of a written value", "size = 4KB"),
+    "size": Keyword("The default size of a written value. Each writer overwrites its own key", "size = 4KB"),
     "writers": Keyword(
         "Groups of clients that write to the leader. Each waits for its response, and then for the time after `every`. "
         "A client with a rate is [open-loop](#closed-loop-and-open-loop-writers). The default is `1 every 50ms`, and "

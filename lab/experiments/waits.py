@@ -10,10 +10,10 @@ from operator import attrgetter
 from statistics import median
 from typing import NamedTuple
 
-from ..units import duration
+from ..units import byte_size, duration
 from .measures import Wait, read_waits, write_waits
 from .request_path import RequestPaths, Step
-from .run import Run
+from .run import NodeState, Run
 
 _MIN_WAIT_SECONDS = 0.01
 _MIN_SHARE = 0.1  # of a wait, for a cause to be listed
@@ -22,7 +22,7 @@ _NOTES = {
     "simulation) takes additional syncs.",
     "loss": "TCP holds back all later data until it has retransmitted a lost packet, which can take over 200 ms.",
     "partition": "TCP doubles the pause between retransmissions, so a link can stay silent after its partition ends.",
-    "bandwidth": "Entries, snapshots and heartbeats share one queue, and a leader resends entries after a rejection.",
+    "bandwidth": "All messages on a link share one queue. After each rejection, a leader resends the missing entries.",
 }
 """Why a statement can delay a request for longer than its value suggests."""
 
@@ -48,7 +48,7 @@ class ExplainedWait(NamedTuple):
 
 class Lag(NamedTuple):
     """The most ``entries`` of the leader's log that ``node`` has lacked, the first time ``at`` which it did, and the
-    age in ``seconds`` of the oldest of them then."""
+    longest time in ``seconds`` for which it has lacked any entry."""
 
     node: str
     entries: int
@@ -58,8 +58,8 @@ class Lag(NamedTuple):
 
 
 def explain_waits(run: Run) -> list[ExplainedWait]:
-    """Explain the long waits in order of time. Of concurrent writes, or concurrent reads on a node, only the longest
-    one is followed. Complete servers record no events to follow."""
+    """Explain the long waits in order of time. Of concurrent writes of one size, or concurrent reads on one node,
+    only the longest is followed. Complete servers record no events to follow."""
     if not run.states:
         return []
     paths = RequestPaths(run)
@@ -67,8 +67,10 @@ def explain_waits(run: Run) -> list[ExplainedWait]:
     events.update(at for message in run.messages for at in (message.sent, message.received))
     events.update(at for fault in run.faults for at in (fault.since, fault.until))
     times = sorted(events)
-    waits = [("write", wait) for wait in _longest(write_waits(run))]
-    reads = list(read_waits(run))
+    writes, reads = list(write_waits(run)), list(read_waits(run))
+    waits = []
+    for size in {wait.size for wait in writes}:
+        waits += [("write", wait) for wait in _longest(wait for wait in writes if wait.size == size)]
     for node in run.experiment.nodes:
         waits += [("read", wait) for wait in _longest(wait for wait in reads if wait.node == node)]
     explained = [ExplainedWait(request, wait, _causes(run, paths, times, request, wait)) for request, wait in waits]
@@ -127,7 +129,7 @@ def describe_waits(run: Run) -> list[str]:
         faults = frozenset(fault.text for fault in run.faults if fault.since < wait.until and wait.since < fault.until)
         # Followers with equal conditions take turns in completing the quorum.
         subject = tuple(text.partition(" until ")[0] for text in cause.conditions) or cause.step.what
-        groups[wait.node if request == "read" else "", cause.step.resource, subject, faults].append(each)
+        groups[wait.node if request == "read" else wait.size, cause.step.resource, subject, faults].append(each)
     keywords = {text.split()[0] for first, *_ in groups.values() for text in first.causes[0].conditions}
     notes = [note for keyword, note in _NOTES.items() if keyword in keywords]
     return [line for group in groups.values() for line in _describe(run, group)] + notes
@@ -135,13 +137,13 @@ def describe_waits(run: Run) -> list[str]:
 
 def _describe(run: Run, group: Sequence[ExplainedWait]) -> Iterator[str]:
     request, wait, causes = max(group, key=lambda each: each.wait.seconds)
-    subject = "A write" if request == "write" else f"A read on {wait.node}"
+    subject = f"A write of {byte_size(wait.size)}" if request == "write" else f"A read on {wait.node}"
     period = f"from {wait.since:.2f} s to {wait.until:.2f} s" + ", without a response" * (not wait.entry)
     yield f"{subject} waited {duration(wait.seconds)}, {period}, longest for {causes[0].step.what}:"
     for position, (seconds, step, step_seconds, conditions, others) in enumerate(causes):
         if not position or seconds >= _MIN_SHARE * wait.seconds:
             settings = f" ({'; '.join(conditions)})" if conditions else ""
-            part = f"{duration(step_seconds)} of it " * (step_seconds < (1 - _MIN_SHARE) * seconds)
+            part = f"{duration(step_seconds)} of it " * (duration(step_seconds) != duration(seconds))
             yield f"    {duration(seconds):>8}   {step.resource}: {_describe_step(step, part)}{settings}"
         if not position:
             yield from (f"{'':15}meanwhile also for {_describe_step(other)}" for other in others)
@@ -155,27 +157,37 @@ def _describe_step(step: Step, part: str = "") -> str:
     return f"{step.what}, {part}since {step.since:.2f} s, when {step.event}"
 
 
+def _match_index(state: NodeState, leader: NodeState) -> int:
+    """Return the index up to which a log equals the leader's. It is the end of a term in one of the two logs."""
+    ends = (state.last, leader.last, *(start - 1 for start, _ in (*state.terms, *leader.terms)))
+    shared = (index for index in ends if (term := state.term_at(index)) is not None and term == leader.term_at(index))
+    return max(shared, default=min(state.last, leader.first))  # compacted entries cannot be compared
+
+
 def follower_lags(run: Run) -> list[Lag]:
     """Return the lag of each node that has been a follower or a learner, including the time when it was down."""
     paths, lags = RequestPaths(run), dict[str, Lag]()
-    for at in dict.fromkeys(state.at for state in run.states):
+    lacking_since: dict[str, float] = {}  # when the leader appended the oldest entry that a node lacks
+    for at in dict.fromkeys([*(state.at for state in run.states), run.experiment.end]):
+        for node, since in lacking_since.items():
+            lags[node] = lags[node]._replace(seconds=max(lags[node].seconds, at - since))
+        lacking_since.clear()
         leader = paths.leader(at)
         for node in (*leader.voters, *leader.learners) if leader.role == "leader" else ():
-            entries = max(leader.last - (last := paths.state(node, at).last), 0)
-            if node != leader.node and (node not in lags or entries > lags[node].entries):
-                age = at - paths.appended_at(leader, last + 1) if entries else 0.0
-                lags[node] = Lag(node, entries, at, age, entries)
-            elif node in lags and entries != lags[node].entries_at_end:
-                lags[node] = lags[node]._replace(entries_at_end=entries)
+            if entries := leader.last - (last := _match_index(paths.state(node, at), leader)):
+                lacking_since[node] = paths.appended_at(leader, last + 1)
+            if node != leader.node or node in lags:
+                lag = lags.get(node) or Lag(node, entries, at, 0.0, entries)
+                largest = lag._replace(entries=entries, at=at) if entries > lag.entries else lag
+                lags[node] = largest._replace(entries_at_end=entries)
     return [lags[node] for node in run.experiment.nodes if node in lags]
 
 
 def describe_lags(run: Run) -> list[str]:
     """Return a heading and a line for each follower."""
     lines = [
-        f"    {lag.node:<10}{lag.entries:>10,}   at {lag.at:.2f} s"
-        + f" ({duration(lag.seconds)} behind)" * (lag.seconds >= _MIN_WAIT_SECONDS)
-        + f", and {lag.entries_at_end:,} at the end"
+        f"    {lag.node:<10}{lag.entries:>10,}   at {lag.at:.2f} s, and {lag.entries_at_end:,} at the end"
+        + f". It was up to {duration(lag.seconds)} behind" * (lag.seconds >= _MIN_WAIT_SECONDS)
         for lag in follower_lags(run)
     ]
     return (

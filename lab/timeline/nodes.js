@@ -17,6 +17,13 @@ function stateAt(node, at) {
 /** Return the term of a log's entry, or undefined if the log does not contain the entry. */
 const termAt = ({ terms, last }, index) => terms.findLast(([start]) => start <= index && index <= last)?.[1];
 
+/** Return the index up to which a log equals the leader's. It is the end of a term in one of the two logs. */
+function matchIndex(state, leader) {
+  const ends = [state, leader].flatMap(({ last, terms }) => [last, ...terms.map(([start]) => start - 1)]);
+  const shared = ends.filter((index) => termAt(state, index) !== undefined && termAt(state, index) === termAt(leader, index));
+  return shared.length ? Math.max(...shared) : Math.min(state.last, leader.terms[0][0]); // compacted entries cannot be compared
+}
+
 /** Choose the log indexes to show. Of a long log, these are the places where the logs end, commit, or change their term. */
 function chooseIndexes(states) {
   const marks = states.filter((state) => state.last).flatMap(({ last, commit, terms, overwritten }) =>
@@ -84,7 +91,7 @@ function renderNodes(states) {
   header.append(...headings.map((text) => createElement("th", text)), ...indexes.map((index) => createElement("th", index ?? "…", "slot")));
   for (const cell of header.querySelectorAll("th")) cell.scope = "col";
   const [leader] = states.filter(({ role }) => role === "leader").sort((a, b) => b.term - a.term);
-  const lag = ({ node, last }) => (leader && node !== leader.node && [...leader.voters, ...leader.learners].includes(node) ? Math.max(leader.last - last, 0) : "");
+  const lag = (state) => (leader && state !== leader && [...leader.voters, ...leader.learners].includes(state.node) ? leader.last - matchIndex(state, leader) : "");
   const rows = states.map((state) => {
     const row = createElement("tr"), name = createElement("th", state.node);
     const role = state.outage && state.role !== "down" ? (data.has_logs ? `${roleName(state)}, ${state.outage.what}` : state.outage.what) : roleName(state);

@@ -64,3 +64,5 @@ def test_a_recovering_node_and_its_lag_are_shown(chromium, tmp_path):
     assert role == "recovering"
     assert int(lag) == int(leader_last) - int(last) > 0
     assert chromium.run("return roles.get('n2').at(-1).label").startswith("recovering")
+    logs = {"last": 9, "terms": [[1, 1], [8, 2]]}, {"last": 9, "terms": [[3, 1], [6, 3]]}
+    assert chromium.run("return matchIndex(...arguments)", *logs) == 5  # conflicting entries count as lag

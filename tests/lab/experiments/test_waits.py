@@ -38,6 +38,37 @@ CASES = {
         "bandwidth n1 -> n3 = 4MB/s; at 620ms: kill n2; at 1.3s: end",
         "longest for a snapshot on the link between n1 and n3",
     ),
+    "resent entries": (
+        "writers = 1 of 64KB every 40ms; at 10ms for 200ms: kill n3; at 200ms: snapshot n1; "
+        "bandwidth n1 -> n3 = 1MB/s; at 1s: kill n2; at 2s: end",
+        "when n1 sent entry 31 behind 46 entries in transit, 35 of them redundant",
+        "its log ends at entry 6 (first of 9 times",
+        "14   at 0.55 s, and 6 at the end. It was up to 1.2 s behind",
+    ),
+    "small write in the entry of a large one": (
+        "bandwidth = 2MB/s; writers = 1 of 100B every 20ms, 1 of 512KB every 1s; at 300ms: end",
+        "A write of 100 B waited 255 ms",
+        "A write of 512 KB waited 255 ms",
+        "when n1 sent entry 7 of 512.",
+    ),
+    "small write behind a large one": (
+        "writers = 1 of 100B every 20ms, 1 of 512KB every 100ms; at 50ms: bandwidth = 2MB/s; at 450ms: end",
+        "when n1 sent entry 13 behind 1 entry in transit",
+    ),
+    "write that the leader has not appended": (
+        "kill n2; writers = 1 of 100B every 20ms, 1 of 512KB every 100ms; at 50ms: disk-delay n1 = 50ms; at 450ms: end",
+        "when n1 appended the preceding entry",
+    ),
+    "part of a round trip": (
+        "kill n2; rtt = 20ms; at 100ms for 300ms: drop AppendEntriesResponse; at 600ms: end",
+        "ms of it since",
+    ),
+    "no backlog after a snapshot": (
+        "writers = 1 of 64KB every 40ms; at 10ms for 200ms: kill n3; at 200ms: snapshot n1; "
+        "bandwidth n1 -> n3 = 100MB/s; when n1 sends InstallSnapshot: kill n2; "
+        "when n3 sends InstallSnapshotResponse: disk-delay n3 = 100ms; at 1.5s: end",
+        "when n3 received entry 38 of 64 KB (disk-delay n3 = 100ms)",
+    ),
     "election": ("at 10ms: kill n1; at 1s: end", "consensus: a leader, since 0.01 s, when n1 was killed"),
     "no-op": (
         "drop no-op; at 10ms: transfer n2; at 300ms: end",
@@ -69,13 +100,20 @@ def test_the_causes_in_json_add_up_to_the_wait():
     seconds = [(cause["resource"], cause["seconds"]) for cause in wait["causes"]]
     assert seconds[:2] == [("network", pytest.approx(0.04, abs=0.001)), ("disk", pytest.approx(0.021, abs=0.001))]
     assert sum(part for _, part in seconds) == pytest.approx(wait["until"] - wait["since"])
-    assert report(run).count("A write waited") == 1
+    assert report(run).count("A write of") == 1
 
 
 def test_a_follower_that_no_write_waits_for_shows_only_as_lag():
     text = report(simulate("at 10ms for 500ms: pause n3", "at 700ms: end"))
-    assert "A write waited" not in text
-    assert "n3                 9   at 0.47 s (415 ms behind), and 0 at the end" in text
+    assert "A write of" not in text
+    assert "n3                 9   at 0.47 s, and 0 at the end. It was up to 458 ms behind" in text
+
+
+def test_a_conflicting_entry_does_not_reduce_the_lag():
+    run = simulate("at 10ms: partition n1 | others", "at 1.5s: end")
+    last = {state.node: state.last for state in run.states}
+    lag = details(run)["lags"][0]
+    assert (lag["node"], lag["entries_at_end"]) == ("n1", max(last.values()) - last["n1"] + 1)
 
 
 def test_a_bandwidth_applies_until_it_ends_even_to_queued_data():
