@@ -7,6 +7,7 @@ headers. ``stdlib_http_client`` has a second implementation, for servers that wo
 from __future__ import annotations
 
 import asyncio
+import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -205,11 +206,16 @@ class HttpClient(BaseHttpClient):
 
 def _with_netrc_credentials(proxy: str) -> str:
     """Add the credentials that ``~/.netrc`` has for a proxy to its URL."""
-    from aiohttp.helpers import netrc_from_env
+    import netrc
+
     from yarl import URL
 
-    url, netrc = URL(proxy), netrc_from_env()
-    if netrc is None or (entry := netrc.authenticators(url.host or "")) is None:
+    url = URL(proxy)
+    try:
+        entry = netrc.netrc(os.environ.get("NETRC") or os.path.expanduser("~/.netrc")).authenticators(url.host or "")
+    except (OSError, ValueError, netrc.NetrcParseError):
+        entry = None
+    if entry is None:
         return proxy
     login, account, password = entry
     return str(url.with_user(login or account).with_password(password))
