@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 import sys
 
-PACKAGES = ("asn1crypto", "asyncpg", "botocore", "cassandra", "ldap3", "msal", "pymongo", "pymysql", "pyrad", "redis")
+PACKAGES = ("asyncpg", "botocore", "cassandra", "ldap3", "msal", "pymongo", "pymysql", "pyrad", "redis")
 SCRIPT = f"""
 import pkgutil, sys
 from importlib import import_module

@@ -145,6 +145,8 @@ class RouteComparison:
                 expected = await local_response(self._active, op, path, data, client_token)
                 await self._standby.core.role.catch_up()
                 actual = await local_response(self._standby, op, path, data, client_token)
+                if path == "sys/internal/ui/address":  # without a public address, each node offers its own
+                    actual = actual.replace(b"//b:8200", b"//a:8200")
                 if actual in (expected, None) or log_length == len(self._log.entries):
                     break  # Otherwise a deletion was in progress between the requests.
             if actual is not None:
