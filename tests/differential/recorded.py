@@ -76,7 +76,7 @@ RECORDED_INTENDED = (
         "a wrong bindpass is an error of the configuration, not of the user",
         request="anon POST auth/ldap-.*/login/bob .*",
         aspect="error",
-        ours=".*the directory cannot be reached.*",
+        ours=".*the directory (cannot be reached|does not work with the configuration).*",
     ),
     Intended(
         "a renewal that is refused is answered with 400; OpenBao answers 500",

@@ -213,7 +213,8 @@ class Composition:
         self.volumes.mkdir()
         self.prefix = f"cv{os.getpid()}"
         self.image = Image((ROOT / "Dockerfile").read_text())
-        compose = yaml.safe_load(text or (ROOT / "docker-compose.yml").read_text())
+        text = text or (ROOT / "docker-compose.yml").read_text()
+        compose = yaml.safe_load(re.sub(r"\$\{\w+:-\}", '""', text))  # no variable is set
         specs = {name: spec for name, spec in compose["services"].items() if profile in spec.get("profiles", [""])}
         specs |= {name: compose["services"][name] for spec in specs.values() for name in spec.get("depends_on", ())}
         self.services = {
