@@ -73,6 +73,6 @@ def test_a_warning_about_saved_settings_stays_until_it_is_dismissed(page, access
     page.fill("URL", "ldap://127.0.0.1:1")
     page.fill("Binddn", "cn=caveau")
     page.click("Save")
-    page.wait_for_text("connecting to the directory failed")
+    page.wait_for_text("the test of the directory failed")
     accessible()
     page.click("Dismiss")

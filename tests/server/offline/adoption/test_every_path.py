@@ -151,7 +151,7 @@ _IGNORED_FIELDS = {
     "bound_cidr_list",
     "authority_key_id", "enable_aia_url_templating", "max_startup_backoff_duration", "min_startup_backoff_duration",
     "created_by", "deleted_by", "last_updated_by", "signature_bits", "allow_slashes_in_identity_templates",
-    "allowed_headers", "issuer", "local", "ocsp_cache_size", "ttl", "uuid",
+    "allowed_headers", "issuer", "local", "ocsp_cache_size", "revocation_queue_safety_buffer", "ttl", "uuid",
 }  # fmt: skip
 
 
