@@ -121,8 +121,9 @@ class ListenerConfig:
     max_unauthenticated_request_size: int = directive(BYTES, MIB, example='"64KiB"', forwarded=-1)
     """Maximum body size of unauthenticated requests such as logins, in bytes. A negative value disables the limit."""
     max_request_duration: float = directive(SECONDS, 0.0, example='"5m"')
-    """Request timeout, except for changes under `sys/` and for the commit of a write that returns data. A standby
-    waits 90 seconds longer for those. Defaults to `default_max_request_duration`."""
+    """Request timeout. It does not apply to changes under `sys/` or to the commit of a write that returns data, unless
+    the client closes its side of the connection. A standby waits 90 seconds longer for those. Defaults to
+    `default_max_request_duration`."""
     max_request_json_memory: int = directive(BYTES, 32 * MIB + MIB // 2, example='"64MiB"', forwarded=-1)
     """Maximum size of a JSON body, counted as the bytes of its text plus 16 bytes per value."""
     max_request_json_strings: int = directive(INTEGER, 1_000_000, example="5000", forwarded=-1)
