@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
 import signal
 import ssl
 import subprocess
@@ -70,6 +71,7 @@ class Cluster:
         """Pause the API server. Its port accepts connections, but nothing responds."""
         self._process.send_signal(signal.SIGSTOP)
         try:
+            os.waitpid(self._process.pid, os.WUNTRACED)  # On a busy machine, its threads can run on for a while.
             yield
         finally:
             self._process.send_signal(signal.SIGCONT)
