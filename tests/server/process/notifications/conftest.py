@@ -55,6 +55,10 @@ class Ntfy:
 def ntfy(tmp_path):
     port, config = free_port(), tmp_path / "ntfy/server.yml"
     config.parent.mkdir()
-    config.write_text(f'listen-http: "127.0.0.1:{port}"\nvisitor-request-limit-exempt-hosts: "127.0.0.1"\n')
+    # With its default cache in memory, ntfy returns 500 if a poll and a new message arrive together.
+    config.write_text(
+        f'listen-http: "127.0.0.1:{port}"\nvisitor-request-limit-exempt-hosts: "127.0.0.1"\n'
+        f'cache-file: "{config.parent}/cache.db"\ncache-startup-queries: "pragma journal_mode = WAL;"\n'
+    )
     with run_process([find("ntfy"), "serve", f"--config={config}"], config.parent, port):
         yield Ntfy(port)
