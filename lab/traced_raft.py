@@ -27,7 +27,8 @@ from .units import duration
 
 class TracedRaft(Raft):
     """Records a ``state`` trace row, with the fields of ``NodeState``, whenever an input has changed the node, and
-    a ``decision`` row for each reason that it gives. ``trace_clock`` dates the rows if the node's own clock drifts."""
+    a ``decision`` row for each reason that it gives. A leader records a ``synced`` row when more of its log is durable.
+    ``trace_clock`` dates the rows if the node's own clock drifts."""
 
     def __init__(
         self, *args: Any, record: Record, trace_clock: Callable[[], float] | None = None, **kwargs: Any
@@ -39,6 +40,7 @@ class TracedRaft(Raft):
         self._recorded: tuple[Any, ...] = ()
         self._term_starts: tuple[tuple[int, int], ...] = ()
         self._transfer_target = ""
+        self._synced = (0, 0)
         self.must_time_out = False
         """Set this to make the election timeout elapse in the next cycle."""
         self.record_state("start")
@@ -61,6 +63,9 @@ class TracedRaft(Raft):
     def commit(self) -> list[Update]:
         if self.must_time_out:  # only now, because a heartbeat earlier in the cycle would reset the timer
             self.must_time_out, self.election.deadline = False, 0.0
+        if self.is_leader and (synced := (self.term, self.log.durable_index)) > self._synced:
+            self._synced = synced
+            self._record(("synced", self.trace_clock(), *synced))
         updates = super().commit()
         self.record_state("cycle")
         return updates

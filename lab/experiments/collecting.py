@@ -5,6 +5,7 @@
     stages    the time, the node, its ``STAGES``, and each follower's round trip and fsync
     state     those of ``NodeState``
     decision  those of ``Decision``
+    synced    the time, a leader's term, and the last index on its disk
     killed    the time, the node, and whether its disk was erased
     turn      those of ``LeaderChange``, only for complete servers, which record no states
     opened    the time, the node, and the peer to which it now has a connection
@@ -27,7 +28,7 @@ from typing import Any
 from .history import assemble_states, check_leader_completeness, leader_changes
 from .run import STAGES, Decision, LeaderChange, Message, NodeState, Read, Run, Stages, Violation, Write
 
-CONTEXT_ROWS = ("state", "opened", "sent", "received")
+CONTEXT_ROWS = ("state", "synced", "opened", "sent", "received")
 """The kinds of rows from before the experiment that are needed to interpret the later ones."""
 _REQUEST_TYPES = {"ask": "PreVote", "request": "RequestVote", "append": "AppendEntries", "take over": "TimeoutNow"}
 
@@ -64,6 +65,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 states.append(NodeState(fields[0] - began, *fields[1:]))
             case "decision" if 0 <= fields[0] - began < end:
                 run.decisions.append(Decision(fields[0] - began, *fields[1:]))
+            case "synced" if fields[0] - began < end:
+                run.leader_syncs.append((fields[1], fields[2], fields[0] - began))
             case "killed":
                 kills.append((fields[0] - began, fields[1], fields[2]))
             case "opened":
@@ -91,6 +94,7 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.connections = [
         (at - began, a, b) for (a, b), times in opened.items() for at in times if a < b and 0 < at - began < end
     ]
+    run.leader_syncs.sort()
     run.writes.sort(key=lambda write: write.ended)
     states = assemble_states(states, kills)
     run.states = [state for state in states if state.at < end]

@@ -70,7 +70,7 @@ class RequestPaths:
     """The events of a run, indexed by node and link.
 
     The methods for requests return the step that holds the request up, followed by those of the other voters that
-    have not acknowledged its entry either.
+    have not stored its entry either.
     """
 
     def __init__(self, run: Run) -> None:
@@ -136,13 +136,11 @@ class RequestPaths:
         if is_entry_known and entry <= leader.last:
             return self._commit(leader, entry, at, self._entry_name(leader, entry))
         if (target := leader.transfer_target) and leader.commit == leader.last:
+            transfer = f"the leadership transfer to {target}"
+            if step := self._transfer(leader, target, at):
+                return [step._replace(what=f"{step.what} in {transfer}")]
             event = f"{leader.node} had committed its log, and held back new writes"
-            transfer = Step("consensus", target, "", f"the leadership transfer to {target}", leader.at, event)
-            if stopped := self._stopped(target, at):
-                return [transfer, stopped]
-            if self._acknowledged_at(leader, target, leader.last) <= at:
-                return [transfer]
-            return [transfer, self._replication(leader, target, leader.last, at, f"entry {leader.last}")]
+            return [Step("consensus", target, "", transfer, leader.at, event)]
         if leader.commit < leader.last:  # the write is queued behind these entries, or is one of them
             name = "the preceding " * is_entry_known + self._entry_name(leader, leader.commit + 1)
             return self._commit(leader, leader.commit + 1, at, name)
@@ -192,20 +190,41 @@ class RequestPaths:
 
     def _commit(self, leader: NodeState, index: int, at: float, entry: str) -> list[Step]:
         """Follow an entry to the voter that completes its quorum. ``entry`` is its name in the text."""
-        followers = (voter for voter in leader.voters if voter != leader.node)
-        acknowledged = {voter: self._acknowledged_at(leader, voter, index) for voter in followers}
-        voters = sorted(acknowledged, key=lambda voter: (acknowledged[voter], bool(self._stopped(voter, at))))
-        needed = len(leader.voters) // 2 + 1 - (leader.node in leader.voters)
-        steps = {
-            voter: self._replication(leader, voter, index, at, entry) for voter in voters if at < acknowledged[voter]
-        }
-        if needed and voters[needed - 1] in steps:
-            return [steps.pop(voters[needed - 1]), *steps.values()]
+        stored = {voter: self._stored_at(leader, voter, index) for voter in leader.voters}
+        voters = sorted(stored, key=lambda voter: (stored[voter], voter != leader.node, bool(self._stopped(voter, at))))
         own_disk = _disk(leader.node, self.appended_at(leader, index), f"{leader.node} appended {entry}")
-        return [own_disk, *steps.values()]
+        steps = {
+            voter: own_disk if voter == leader.node else self._replication(leader, voter, index, at, entry)
+            for voter in voters
+            if at < stored[voter]
+        }
+        # Once the quorum is complete, only the leader's processing remains, which counts as its disk.
+        step = steps.pop(voters[len(voters) // 2], own_disk)
+        return [step, *(other for other in steps.values() if other is not step)]
 
-    def _acknowledged_at(self, leader: NodeState, follower: str, index: int) -> float:
-        return _arrival(_first_covering(self._acks_received[follower, leader.term], index))
+    def _stored_at(self, leader: NodeState, voter: str, index: int) -> float:
+        """Return when the leader learns that an entry is on the disk of a voter, which may be the leader itself."""
+        if voter != leader.node:
+            return _arrival(_first_covering(self._acks_received[voter, leader.term], index))
+        syncs = self._run.leader_syncs
+        position = bisect_left(syncs, (leader.term, index))
+        return syncs[position][2] if position < len(syncs) and syncs[position][0] == leader.term else inf
+
+    def _transfer(self, leader: NodeState, target: str, at: float) -> Step | None:
+        """Locate a leadership transfer, from the target's last missing entry to its RequestVote for the leader."""
+        if stopped := self._stopped(target, at):
+            return stopped
+        if at < self._stored_at(leader, target, leader.last):
+            return self._replication(leader, target, leader.last, at, f"entry {leader.last}")
+        if (state := self.state(target, at)).role == "candidate" and state.term > leader.term:
+            request = _latest(self._messages["request", target, leader.node], at)
+            if request and request.term == state.term:
+                return _in_flight(request, "RequestVote") if at < _arrival(request) else None
+            return _disk(target, state.at, f"{target} started to sync its term {state.term} and its vote")
+        request = _latest(self._messages["take over", leader.node, target], at)
+        if request and leader.at <= request.sent and at < _arrival(request):
+            return _in_flight(request, "TimeoutNow")
+        return None
 
     def _stopped(self, node: str, at: float) -> Step | None:
         state = self.state(node, at)

@@ -205,5 +205,7 @@ class Run:
     violations: list[Violation] = field(default_factory=list)
     decisions: list[Decision] = field(default_factory=list)
     firings: list[Firing] = field(default_factory=list)
+    leader_syncs: list[tuple[int, int, float]] = field(default_factory=list)
+    """The term, the last durable index and the time of each sync of a leader's log, in ascending order."""
     connections: list[tuple[float, str, str]] = field(default_factory=list)
     """The time and the two nodes of each new connection."""

@@ -145,7 +145,6 @@ def _describe(run: Run, group: Sequence[ExplainedWait]) -> Iterator[str]:
             settings = f" ({'; '.join(conditions)})" if conditions else ""
             part = f"{duration(step_seconds)} of it " * (duration(step_seconds) != duration(seconds))
             yield f"    {duration(seconds):>8}   {step.resource}: {_describe_step(step, part)}{settings}"
-        if not position:
             yield from (f"{'':15}meanwhile also for {_describe_step(other)}" for other in others)
     if len(group) > 1:
         typical = duration(median(each.wait.seconds for each in group))

@@ -20,6 +20,16 @@ CASES = {
         "kill n3; at 90ms for 100ms: disk-delay n1 = 300ms; at 500ms: end",
         "disk: the disk of n1, since 0.10 s, when n1 appended entry 9 (disk-delay n1 = 300ms until 0.19 s)",
     ),
+    "quorum without the slow leader": (
+        "rtt n3 | others = 120ms; disk-delay n1 = 300ms; at 500ms: end",
+        "waited 121 ms",
+        "longest for the link between n1 and n3",
+        "meanwhile also for the disk of n1",
+    ),
+    "leader slightly slower than the link": (
+        "nodes = 2; rtt = 80ms; disk-delay n1 = 100ms; at 400ms: end",
+        "101 ms   disk: the disk of n1",
+    ),
     "nearest quorum": (
         "rtt n1 | n2 = 90ms; rtt n1 | n3 = 30ms; at 300ms: end",
         "longest for the link between n1 and n3",
@@ -76,9 +86,15 @@ CASES = {
     ),
     "transfer": (
         "at 10ms: transfer n2; when n1 sends TimeoutNow: pause n2; at 300ms: end",
-        "longest for the leadership transfer to n2",
+        "longest for n2 to run again in the leadership transfer to n2",
         "when n2 was paused",
     ),
+    "transfer to a slow disk": (
+        "at 10ms: disk-delay n2 = 200ms; at 20ms: transfer n2; at 400ms: end",
+        "longest for the disk of n2 in the leadership transfer to n2",
+        "when n2 started to sync its term 2 and its vote (disk-delay n2 = 200ms)",
+    ),
+    "lost TimeoutNow": ("drop TimeoutNow; at 10ms: transfer n2; at 300ms: end", "sent TimeoutNow, which was dropped"),
     "read": (
         "readers = 1 on n3 every 20ms; at 10ms: disk-delay n3 = 100ms; at 400ms: end",
         "A read on n3 waited",
