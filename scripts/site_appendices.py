@@ -8,22 +8,54 @@ from caveau.tests.differential.intended import INTENDED, Intended
 from caveau.tests.differential.intended_vault import VAULT
 from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.docs.security_tests import AREAS, THREATS, advisory_tests
+from site_metrics import DESCRIPTIONS_PATH, described_metrics
 from site_reference import ReferencePage
 
 APPENDIX_PATHS = {
     "tests/differential/intended.py": "differences.md",
     "tests/docs/guarantees.toml": "security-tests.md",
     "tests/docs/advisories.toml": "advisory-tests.md",
+    DESCRIPTIONS_PATH: "metrics.md",
 }
 """Each appendix's path in the site, keyed by its data file. On the site, a link to the file leads to the appendix."""
 
 
 def appendix_pages() -> list[ReferencePage]:
-    return [_differences(), _guarantees(), _advisories()]
+    return [_metrics(), _differences(), _guarantees(), _advisories()]
 
 
 def _table(head: tuple[str, ...], rows: Iterable[tuple[str, ...]]) -> str:
     return "".join(f"| {' | '.join(row)} |\n" for row in (head, ("---",) * len(head), *rows))
+
+
+def _metrics() -> ReferencePage:
+    metrics = described_metrics()
+
+    def table(kind: str, heading: str) -> str:
+        rows = (
+            (f"`{metric.name}`", ", ".join(f"`{label}`" for label in sorted(metric.labels)), description)
+            for metric, description in metrics.items()
+            if metric.type == kind
+        )
+        return _table(("Name", "Labels", heading), rows)
+
+    markdown = f"""# List of metrics
+
+[Telemetry](telemetry.md#list-of-metrics) describes the prefix and the units. A part of a name in capitals is a
+placeholder.
+
+## Summaries
+
+{table("summary", "Duration of")}
+## Counters
+
+{table("counter", "Number of")}
+## Gauges
+
+The gauges marked † are updated every `usage_gauge_period`.
+
+{table("gauge", "Value")}"""
+    return ReferencePage("metrics.md", "List of metrics", markdown)
 
 
 def _difference_table(differences: Iterable[Intended]) -> str:

@@ -84,6 +84,10 @@ def test_the_appendices_name_the_tests_of_guarantees_and_advisories(site):
     )
 
 
+def test_the_list_of_metrics_has_types_and_labels(site):
+    assert "raft.peer.connected peer_id 1 if the peer is connected" in section_text(site / "metrics.html", "Gauges")
+
+
 def test_the_cli_reference_has_subcommands_with_their_options(site):
     text = section_text(site / "reference/cli/kv.html", "caveau kv get")
     assert "-version int" in text
