@@ -232,7 +232,6 @@ storage "inmem" {{}}
 api_addr = "http://127.0.0.1:$PORT"
 """
 
-VAULT_RELEASE = "2.0.1"
 _UNAUTHENTICATED_ACCESS_CONFIG = """
 enable_unauthenticated_access = ["rekey", "generate-root"]
 """

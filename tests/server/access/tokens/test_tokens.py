@@ -19,19 +19,6 @@ def entry(server: Server, **fields) -> TokenEntry:
     return TokenEntry("", ("default",), "auth/token/create", server.clock.time(), **fields)
 
 
-async def grow(server: Server, parents: list[str]) -> list[str]:
-    """Create one child token for each parent key, directly in the store, and return the keys and tokens."""
-    tokens, texts = server.tenant.tokens, []
-
-    async def create_all(txn):
-        for parent in parents:
-            created, text = await tokens.create(txn, entry(server, parent=parent))
-            texts.append((created.key, text))
-
-    await server.tenant.store.run(create_all)
-    return texts
-
-
 @pytest.mark.advisory("GHSA-34fc-gh42-pj53")
 async def test_text_of_a_token_is_nowhere_in_the_store(server):
     await server.policy("maker", MAKER)

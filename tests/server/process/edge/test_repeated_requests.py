@@ -10,7 +10,6 @@ import json
 from pathlib import Path
 
 import pytest
-from caveau.server.mounts.layout import ROOT
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving
 
@@ -21,7 +20,6 @@ path "transit/encrypt/k" { capabilities = ["update"] }
 path "kv-v2/*" { capabilities = ["read"] }
 """
 MOUNTS = "kv-v1", "kv-v2", "transit"
-LARGE = f"{ROOT.prefix}sys/policy/large"
 
 
 class RepeatedRequest:
