@@ -268,7 +268,7 @@ class _ExperimentRunner:
             links = tuple(self._conditions.pairs(statement)) if keyword in LINK_KEYWORDS else ()
             if since is not None:
                 self._run.faults.append(Fault(since, now, statement.text, links * (keyword in ("partition", "drop"))))
-            if keyword == "disk-delay":
+            if keyword in ("disk-delay", "clock-rate"):
                 links = tuple((node, node) for node in (statement.groups or (self._experiment.nodes,))[0])
             if links:
                 self._run.conditions.append(Fault(since or 0.0, now, statement.text, links))

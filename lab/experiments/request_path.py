@@ -11,16 +11,19 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from ..units import byte_size
-from .leaderless import vacancies
+from .campaigns import campaigns
+from .leaderless import Vacancy, vacancies
 from .run import Message, NodeState, Run
 
 _AT, _SENT, _LAST = attrgetter("at"), attrgetter("sent"), attrgetter("last")
 _MIN_NAMED_ENTRY_BYTES = 1024
+_BURST_SECONDS = 0.001  # within which messages count as arriving together
 
 
 class Step(NamedTuple):
     """What a request waits for: the ``network`` from ``node`` to ``target``, the ``disk`` of ``node``, or
-    ``consensus``. ``event`` has happened at ``since``, and has started this step."""
+    ``consensus``. ``target`` equals ``node`` for a disk or a timer. ``event`` has happened at ``since``, and has
+    started this step."""
 
     resource: str
     node: str
@@ -32,6 +35,10 @@ class Step(NamedTuple):
 
 def _disk(node: str, since: float, event: str) -> Step:
     return Step("disk", node, node, f"the disk of {node}", since, event)
+
+
+def _timer(node: str, what: str, since: float, event: str) -> Step:
+    return Step("consensus", node, node, what, since, event)
 
 
 def _network(source: str, target: str, since: float, event: str) -> Step:
@@ -76,6 +83,7 @@ class RequestPaths:
     def __init__(self, run: Run) -> None:
         self._run = run
         self._vacancies = list(vacancies(run))
+        self._campaigns = campaigns(run)
         self._pauses = [fault for fault in run.faults if fault.text.startswith("pause ")]
         self._states: defaultdict[str, list[NodeState]] = defaultdict(list)
         self._winners: list[NodeState] = []
@@ -87,6 +95,7 @@ class RequestPaths:
             (self.state(node, at).term, trace["index"]): trace["size"] for at, node, trace in run.stages
         }
         self._messages: defaultdict[tuple[str, str, str], list[Message]] = defaultdict(list)
+        self._delivered: defaultdict[tuple[str, str], list[Message]] = defaultdict(list)  # by link
         self._carriers: defaultdict[tuple[str, int, int], list[Message]] = defaultdict(list)
         # By follower and term: the acknowledgements that have raised its match index, as sent and as received
         self._acks_sent: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
@@ -98,6 +107,8 @@ class RequestPaths:
     def _index(self, message: Message) -> None:
         kind = "rejection" if message.kind == "answer" and not message.yes else message.kind
         self._messages[kind, message.source, message.target].append(message)
+        if message.received:
+            self._delivered[message.source, message.target].append(message)
         if kind == "append":
             for index in range(message.first, message.last + 1):
                 self._carriers[message.target, message.term, index].append(message)
@@ -122,6 +133,17 @@ class RequestPaths:
         states, position = self._states[leader.node], (leader.term_at(index) or leader.terms[0][1], index)
         last = bisect_right(states, leader.at, key=_AT) - 1
         return states[bisect_left(states, position, hi=last, key=_log_position)].at
+
+    def blocked_since(self, step: Step) -> float:
+        """Return when the oldest message was sent that has arrived together with the message of ``step``. TCP delivers
+        in order, so that message has held up the later ones. Returns the start of any other step."""
+        messages = self._delivered[step.node, step.target]
+        first = position = bisect_left(messages, step.since, key=_SENT)
+        if position == len(messages) or messages[position].sent != step.since:
+            return step.since
+        while first and messages[position].received - messages[first - 1].received < _BURST_SECONDS:
+            first -= 1
+        return messages[first].sent
 
     def _winner(self, leader: NodeState) -> NodeState:
         """Return the first state of a leader in its term. Its last entry is the no-op, unless the run starts there."""
@@ -182,11 +204,26 @@ class RequestPaths:
         """Return what every request waits for while there is no leader, or one that has not committed its no-op."""
         count = bisect_right(self._vacancies, at, key=attrgetter("since"))
         if count and at < (vacancy := self._vacancies[count - 1]).until:
-            return [Step("consensus", leader.node, "", "a leader", vacancy.since, vacancy.cause)]
+            step = self._election_timeout(vacancy, at)
+            return [step or Step("consensus", leader.node, "", "a leader", vacancy.since, vacancy.cause)]
         winner = self._winner(leader)
         if winner.at and leader.commit < winner.last:
             return self._commit(leader, winner.last, at, f"the new leader's no-op (entry {winner.last})")
         return []
+
+    def _election_timeout(self, vacancy: Vacancy, at: float) -> Step | None:
+        """Follow the next leader until its first campaign. ``describe_vacancies`` says why campaigns have failed."""
+        winner = self._winner(self.leader(vacancy.until))
+        node, state = winner.node, self.state(winner.node, at)
+        starts = (each.at for each in self._campaigns if each.node == node and vacancy.since <= each.at < winner.at)
+        if at >= next(starts, -inf) or state.recovering or node not in state.voters:
+            return None
+        events = [(vacancy.since, vacancy.cause)]
+        events += [(pause.until, f"{node} resumed") for pause in self._pauses if pause.text == f"pause {node}"]
+        if state.cause == "start":
+            events.append((state.at, f"{node} started"))
+        since, event = max(each for each in events if each[0] <= at)
+        return self._stopped(node, at) or _timer(node, f"the election timeout of {node}", since, event)
 
     def _commit(self, leader: NodeState, index: int, at: float, entry: str) -> list[Step]:
         """Follow an entry to the voter that completes its quorum. ``entry`` is its name in the text."""
@@ -318,4 +355,11 @@ class RequestPaths:
             return _network(source, follower, since, f"{source} had {entry}, but no connection to {follower}")
         if self.state(follower, at).last < leader.first:
             return _disk(source, since, f"{source} had {entry}, but had to read a snapshot for {follower} first")
+        if self._stored_at(leader, source, leader.last) <= at:  # neither the link nor the leader's disk is busy
+            response = _latest(self._delivered[follower, source], at)
+            if response and response.received > at:
+                return _in_flight(response, f"a response that precedes {entry}")
+            if response and response.received > since:
+                event = f"{source} received a response from {follower}, but did not send {entry}"
+                return _timer(source, f"the next heartbeat or write on {source}", response.received, event)
         return _disk(source, since, f"{source} appended {entry}")

@@ -195,7 +195,8 @@ class Run:
     reading: list[Period] = field(default_factory=list)
     faults: list[Fault] = field(default_factory=list)
     conditions: list[Fault] = field(default_factory=list)
-    """The statements on links and disks, including the initial settings. A disk is a link from its node to itself."""
+    """The statements on links, disks and clocks, including the initial settings. A disk or a clock is a link from its
+    node to itself."""
     writes: list[Write] = field(default_factory=list)
     reads: list[Read] = field(default_factory=list)
     stages: list[Stages] = field(default_factory=list)

@@ -103,18 +103,22 @@ def _causes(run: Run, paths: RequestPaths, times: Sequence[float], request: str,
     for steps in seconds.values():
         step = max(steps, key=steps.__getitem__)
         end, others = last_seen[step]
-        conditions = _conditions(run, step, min(wait.since, step.since), end)
-        causes.append(Cause(sum(steps.values()), step, steps[step], conditions, others))
+        step_seconds, blocked_since = steps[step], paths.blocked_since(step)
+        conditions = _conditions(run, step, min(wait.since, blocked_since), end)
+        if step.since - blocked_since >= _MIN_WAIT_SECONDS:
+            step = step._replace(event=f"{step.event}, held up by a message in transit since {blocked_since:.2f} s")
+        causes.append(Cause(sum(steps.values()), step, step_seconds, conditions, others))
     return sorted(causes, key=lambda cause: -cause.seconds)
 
 
 def _conditions(run: Run, step: Step, since: float, until: float) -> list[str]:
-    """Return the latest statement of each kind that has affected the link or disk of a step in this interval."""
+    """Return the latest statement of each kind that has affected a step's link, disk or timer in this interval."""
     links = {(step.node, step.target), (step.target, step.node)}
     latest = {
         (condition.text.split()[0], link): condition
         for condition in sorted(run.conditions, key=attrgetter("since"))
         if condition.since < until and since < condition.until
+        if condition.text.startswith("clock-rate") == (step.resource == "consensus")
         for link in sorted(links.intersection(condition.links))
     }
     end = min(until, run.experiment.end) - _MIN_WAIT_SECONDS

@@ -79,7 +79,21 @@ CASES = {
         "when n3 sends InstallSnapshotResponse: disk-delay n3 = 100ms; at 1.5s: end",
         "when n3 received entry 38 of 64 KB (disk-delay n3 = 100ms)",
     ),
-    "election": ("at 10ms: kill n1; at 1s: end", "consensus: a leader, since 0.01 s, when n1 was killed"),
+    "idle leader after a snapshot": (
+        "at 10ms for 200ms: kill n3; at 200ms: snapshot n1; at 1.2s: kill n2; at 1.5s: end",
+        "consensus: the next heartbeat or write on n1",
+        "when n1 received a response from n3, but did not send entry",
+    ),
+    "behind a lost heartbeat": (
+        "kill n2; writers = 1 every 200ms; at 90ms for 20ms: loss n1 -> n3 = 99%; at 400ms: end",
+        "held up by a message in transit since 0.10 s (rtt = 1ms; loss n1 -> n3 = 99% until 0.11 s)",
+    ),
+    "election on a slow clock": (
+        "clock-rate n2 n3 = 0.5; disk-delay = 1ms; at 10ms: kill n1; at 2s: end",
+        "consensus: the election timeout of n",
+        "since 0.01 s, when n1 was killed (clock-rate n2 n3 = 0.5)",
+    ),
+    "no election": ("at 10ms: kill n1 n2; at 1s: end", "consensus: a leader, since 0.01 s, when n1 was killed"),
     "no-op": (
         "drop no-op; at 10ms: transfer n2; at 300ms: end",
         "when n2 sent the new leader's no-op (entry 8) again, which was dropped",
