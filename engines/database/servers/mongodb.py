@@ -31,8 +31,13 @@ _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-
 """The supported authentication mechanisms. The others use cloud credentials, which they look up over the network."""
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
 """Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
-_WEAKENS_TLS = re.compile(r"(ssl|tls)(=(0|f|no|off)|insecure|allowinvalid|disable).*")
+_VERIFICATION = "(_cert_reqs|_match_hostname|validate|verifycertificate)"
+_WEAKENS_TLS = re.compile(
+    rf"(ssl|tls)(=$|{_VERIFICATION}?=(0|f|no|off|cert_none)|insecure|allowinvalid|invalidhostnameallowed|disable).*"
+)
 """Matches the options, as ``name=value`` in lower case, that are safe to skip."""
+_IMPLIED_BY_TLS = re.compile(rf"(ssl|tls){_VERIFICATION}?")
+"""Matches the names of the options that ask for no more than the driver does whenever it uses TLS."""
 _WRONG_PASSWORD = 18  # A MongoDB error code.
 _REJECTION_CODES = {2, 9, 11, 13, 14, 31, 59, 51003}
 """Error codes for invalid values, types, syntax and commands, for missing permissions, roles and users, and for
@@ -83,7 +88,8 @@ class MongoDb(DatabaseServer):
             raise InvalidRequest("connection_url must have the form mongodb://{{username}}:{{password}}@HOST/admin")
         self._url = parts._replace(netloc=self._hosts).geturl()
         query = _parse_url_options(self._url, files)
-        if ignored_option := _ignored_tls_option(query):
+        uses_tls = query.get("tls") == "true" or bool(settings.tls_ca or settings.tls_certificate_key)
+        if ignored_option := _ignored_tls_option(query, uses_tls=uses_tls):
             self.config_error = (
                 f"connection_url: the option {ignored_option[:64]!r} or its value is not supported: "
                 "use tls=true, and set tls_ca and tls_certificate_key"
@@ -286,10 +292,13 @@ def _parse_url_options(url: str, files: ServerFiles) -> Mapping[str, str]:
     return options
 
 
-def _ignored_tls_option(options: Mapping[str, str]) -> str:
+def _ignored_tls_option(options: Mapping[str, str], *, uses_tls: bool) -> str:
     """Return a TLS option that the driver would skip, such as Go's ``sslCertificateAuthorityFile``, or ""."""
     for name, value in options.items():
-        if name.startswith(("ssl", "tls")) and not _WEAKENS_TLS.fullmatch(f"{name}={value.lower()}"):
+        is_harmless = _WEAKENS_TLS.fullmatch(f"{name}={value.lower()}") or (
+            uses_tls and _IMPLIED_BY_TLS.fullmatch(name)
+        )
+        if name.startswith(("ssl", "tls")) and not is_harmless:
             try:
                 URI_OPTIONS_VALIDATOR_MAP[name](name, value)
             except (KeyError, ValueError):

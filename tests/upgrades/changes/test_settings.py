@@ -50,6 +50,24 @@ def test_other_database_options_are_accepted(api, plugin, url, restricting, harm
 
 
 @compared_with(V0_4)
+def test_mongodb_options_are_accepted_unless_skipping_them_weakens_tls(release, api):
+    def is_accepted(options, **settings):
+        url = f"mongodb://a:b@{REFUSING_ADDRESS}/?{options}"
+        settings |= {"plugin_name": "mongodb-database-plugin", "connection_url": url, "verify_connection": False}
+        api.require("DELETE", "database/config/a")
+        return api.call("POST", "database/config/a", settings).ok
+
+    api.write("sys/mounts/database", {"type": "database"})
+    api.write("sys/mounts/pki", {"type": "pki"})
+    ca = api.write("pki/root/generate/internal", {"common_name": "Root", "key_type": "ec"}).data["certificate"]
+    for options in ("ssl=", "ssl_cert_reqs=CERT_NONE", "sslInvalidHostNameAllowed=true", "ssl=true&sslValidate=true"):
+        assert is_accepted(options), options
+    assert is_accepted("tls=1", tls_ca=ca)
+    for options in ("ssl_cert_reqs=CERT_REQUIRED", "tls=True", "tls=true&sslProtocol=TLSv1_3"):
+        assert is_accepted(options) != release.is_current, options
+
+
+@compared_with(V0_4)
 def test_the_defaults_of_the_go_driver_for_mysql_return_204(api):
     url = "{{username}}:{{password}}@" + f"tcp({REFUSING_ADDRESS})/?allowCleartextPasswords=false"
     assert save_connection(api, "mysql", f"{url}&allowNativePasswords=false", username="a", password="b").status == 204
