@@ -33,8 +33,8 @@ from .keypairs import PrivateKey, PublicKey, key_type_and_bits, pkcs8
 from .lenient_der import PARSE_ERRORS, load_certificate
 from .signature_algorithms import is_signed_by
 
-CRL_SIGNING, ISSUING, READ_ONLY = "crl-signing", "issuing-certificates", "read-only"
-USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", READ_ONLY)
+CRL_SIGNING, ISSUING = "crl-signing", "issuing-certificates"
+USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", "read-only")
 DEFAULT = "default"
 
 E = TypeVar("E", bound=x509.ExtensionType)

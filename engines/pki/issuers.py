@@ -12,7 +12,7 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, patch, read, update
 from .aia import Urls
-from .authorities import CRL_SIGNING, DEFAULT, ISSUING, READ_ONLY, USAGES, Authorities, Issuer, without_crl_signing
+from .authorities import CRL_SIGNING, DEFAULT, ISSUING, USAGES, Authorities, Issuer, without_crl_signing
 from .ca_generation import CaGenerationBase, check_name
 from .conditional_requests import conditional
 from .fields import PathIssuer
@@ -187,7 +187,7 @@ def apply_issuer_changes(authorities: Authorities, issuer: Issuer, p: IssuerFiel
             raise InvalidRequest(
                 "cannot enable the usage crl-signing: the certificate of this issuer lacks the key usage cRLSign"
             )
-        usage = tuple(name for name in USAGES if name in (*p.usage, READ_ONLY))
+        usage = tuple(name for name in USAGES if name in p.usage)
         changes["usage"] = usage if issuer.may_sign_crls else without_crl_signing(usage)
     if "revocation_signature_algorithm" in names:
         algorithm_name = ""

@@ -87,7 +87,7 @@ class SigningRoutes(Store):
         except ValueError as error:
             raise InvalidRequest(f"failed to parse public_key as SSH key: {error}") from None
         check_key(role, key)
-        principals = sorted(await self._resolve_principals(role, p, req.client))
+        principals = await self._resolve_principals(role, p, req.client)
         extensions, warnings = await self._resolve_extensions(role, p.extensions, req.client)
         now = int(self.clock.time())
         certificate = Certificate(

@@ -1596,6 +1596,12 @@ INTENDED = (
         ours="404|.*keys haven't been configured yet",
     ),
     Intended(
+        "Caveau returns the `usage` of an issuer as it was written. OpenBao adds `read-only`.",
+        request=r"GET \$pki/issuer/default",
+        aspect=r"value data\.usage",
+        theirs=".*,read-only",
+    ),
+    Intended(
         "Like Vault, Caveau returns the tidy settings for replication, which have no effect. OpenBao lacks them.",
         request=r".*\$pki/(config/auto-tidy|tidy-(status|cancel)).*",
         aspect=r"keys data\.(revocation_queue_safety_buffer|tidy_cross_cluster_revoked_certs|tidy_revocation_queue)",

@@ -31,7 +31,7 @@ async def test_certificate_matches_its_role(ssh):
     assert certificate.critical_options == {b"source-address": b"10.0.0.0/8"}
     fingerprint = sha256(base64.b64decode(ED25519.split()[1])).hexdigest()
     assert certificate.key_id.decode() == f"vault-token-{fingerprint}"
-    assert (await ssh.sign(valid_principals="bob, ann", ttl="1h")).valid_principals == [b"ann", b"bob"]
+    assert (await ssh.sign(valid_principals="bob, ann", ttl="1h")).valid_principals == [b"bob", b"ann"]
 
 
 @pytest.mark.advisory("HCSEC-2024-20", "CVE-2024-7594")
@@ -90,7 +90,7 @@ async def test_a_role_that_allows_unsupported_keys_has_a_warning(ssh):
 async def test_default_host_principals(ssh):
     limits = {"allow_user_certificates": False, "allow_host_certificates": True}
     for role, expected in (
-        ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.example.com", b"*.lan"]),
+        ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.lan", b"*.example.com"]),
         ({"allowed_domains": "example.com", "allow_bare_domains": True}, [b"example.com"]),
         ({"allowed_domains": "example.com", "allow_subdomains": True, "allow_empty_principals": True}, []),
     ):

@@ -7,7 +7,7 @@ import requests
 from caveau.tests.engines.pki.conftest import certificate
 from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.relying_party import listed_serials, ocsp_path, ocsp_says_revoked
-from caveau.tests.support.released import V0_2, V0_3
+from caveau.tests.support.released import V0_2, V0_3, V0_4
 
 from .comparison import Api, compared_with
 
@@ -139,3 +139,12 @@ def test_a_parent_with_a_copied_key_identifier_revokes_nothing_for_the_real_one(
         pki.revoke(leaf)
         assert pki.crl(root) == {7}
         assert pki.ocsp_says_revoked(root, leaf)
+
+
+@compared_with(V0_4)
+def test_the_usage_of_an_issuer_is_read_back_as_written(api):
+    api.write("sys/mounts/pki", {"type": "pki"})
+    api.write("pki/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
+    for usage in ("crl-signing", "crl-signing,read-only"):
+        api.write("pki/issuer/default", {"usage": usage})
+        assert api.read("pki/issuer/default")["usage"] == usage
