@@ -70,7 +70,10 @@ class Wait(NamedTuple):
         return self.until - self.since
 
 
-def _closed_loop_waits(periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read]) -> Iterator[Wait]:
+def _closed_loop_waits(
+    periods: Sequence[Period], requests: Sequence[Write] | Sequence[Read], end: float
+) -> Iterator[Wait]:
+    """A client completes its last request after its period, so only the ``end`` of the run cuts that wait short."""
     completions: defaultdict[int, list[tuple[float, str, int]]] = defaultdict(list)
     for request in requests:
         if request.entry:
@@ -79,7 +82,7 @@ def _closed_loop_waits(periods: Sequence[Period], requests: Sequence[Write] | Se
         for client in range(period.first, period.last + 1):
             since = period.since
             for at, node, entry in (*sorted(completions[client]), (period.until, period.node, 0)):
-                yield Wait(since, min(at, period.until), node, entry if at <= period.until else 0, period.size)
+                yield Wait(since, min(at, end), node, entry if at <= end else 0, period.size)
                 since = at + period.pause
 
 
@@ -115,12 +118,12 @@ def latencies(run: Run) -> list[float]:
 
 
 def write_waits(run: Run) -> Iterator[Wait]:
-    yield from _closed_loop_waits([period for period in run.writing if not period.rate], run.writes)
+    yield from _closed_loop_waits([period for period in run.writing if not period.rate], run.writes, run.experiment.end)
     yield from _open_loop_waits(run)
 
 
 def read_waits(run: Run) -> Iterator[Wait]:
-    return _closed_loop_waits(run.reading, run.reads)
+    return _closed_loop_waits(run.reading, run.reads, run.experiment.end)
 
 
 def _longest(waits: Iterator[Wait]) -> float:

@@ -229,15 +229,22 @@ class RequestPaths:
         """Follow an entry to the voter that completes its quorum. ``entry`` is its name in the text."""
         stored = {voter: self._stored_at(leader, voter, index) for voter in leader.voters}
         voters = sorted(stored, key=lambda voter: (stored[voter], voter != leader.node, bool(self._stopped(voter, at))))
-        own_disk = _disk(leader.node, self.appended_at(leader, index), f"{leader.node} appended {entry}")
         steps = {
-            voter: own_disk if voter == leader.node else self._replication(leader, voter, index, at, entry)
+            voter: self._append(leader, index, entry)
+            if voter == leader.node
+            else self._replication(leader, voter, index, at, entry)
             for voter in voters
             if at < stored[voter]
         }
-        # Once the quorum is complete, only the leader's processing remains, which counts as its disk.
-        step = steps.pop(voters[len(voters) // 2], own_disk)
-        return [step, *(other for other in steps.values() if other is not step)]
+        if step := steps.pop(voters[len(voters) // 2], None):
+            return [step, *steps.values()]
+        # Once the quorum is complete, only the leader's processing remains, which counts as its disk. It cannot commit
+        # while it writes its newest entry.
+        newest = entry if leader.last == index else f"the later {self._entry_name(leader, leader.last)}"
+        return [self._append(leader, leader.last, newest)]
+
+    def _append(self, leader: NodeState, index: int, entry: str) -> Step:
+        return _disk(leader.node, self.appended_at(leader, index), f"{leader.node} appended {entry}")
 
     def _stored_at(self, leader: NodeState, voter: str, index: int) -> float:
         """Return when the leader learns that an entry is on the disk of a voter, which may be the leader itself."""
@@ -362,4 +369,4 @@ class RequestPaths:
             if response and response.received > since:
                 event = f"{source} received a response from {follower}, but did not send {entry}"
                 return _timer(source, f"the next heartbeat or write on {source}", response.received, event)
-        return _disk(source, since, f"{source} appended {entry}")
+        return self._append(leader, index, entry)

@@ -65,6 +65,14 @@ CASES = {
         "writers = 1 of 100B every 20ms, 1 of 512KB every 100ms; at 50ms: bandwidth = 2MB/s; at 450ms: end",
         "when n1 sent entry 13 behind 1 entry in transit",
     ),
+    "write that outlasts its writers statement": (
+        "bandwidth = 2MB/s; writers = 0; at 10ms for 50ms: writers = 1 of 512KB; at 400ms: end",
+        "A write of 512 KB waited 255 ms, from 0.01 s to 0.26 s, longest for the link",
+    ),
+    "leader that writes a later entry": (
+        "rtt = 4ms; writers = 1 every 1s; at 2ms: writers = 4 of 512KB every 1s; at 200ms: end",
+        "when n1 appended the later entry 8 of 2",
+    ),
     "write that the leader has not appended": (
         "kill n2; writers = 1 of 100B every 20ms, 1 of 512KB every 100ms; at 50ms: disk-delay n1 = 50ms; at 450ms: end",
         "when n1 appended the preceding entry",
