@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import os
 import pwd
 import shutil
@@ -95,12 +96,16 @@ class NewData(NamedTuple):
 
     def install(self, site: Site) -> None:
         """Rename the directory to its destination, which must be empty or missing. Raises OSError."""
-        if self.destination.is_mount():  # it cannot be replaced
+        try:
+            self.path.replace(self.destination)
+        except OSError as error:
+            # A mount point cannot be replaced, and neither can a directory whose parent is not writable.
+            if error.errno not in (errno.EBUSY, errno.EXDEV, errno.EACCES):
+                raise
             shutil.copytree(self.path, self.destination, dirs_exist_ok=True)
             _give_to_service(site, self.destination)
             os.sync()
         else:
-            self.path.replace(self.destination)
             sync_path(self.destination.parent)
 
 
@@ -130,6 +135,8 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
     if not list_directory(destination, "*"):  # an empty directory may be a link to another disk
         destination = destination.resolve()
     work = destination.with_name(f"{destination.name}.restoring")
+    if exists(destination) and not os.access(destination.parent, os.W_OK):
+        work = site.state / work.name
     site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     shutil.rmtree(work, ignore_errors=True)  # left by a killed restore
     work.mkdir(mode=0o700, parents=True)

@@ -19,6 +19,7 @@ from caveau.framework.totp import Totp
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer
 from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import require_namespaces
 
 CAVEAU = Path(sys.executable).with_name("caveau")
 LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass username=admin password=-'
@@ -281,6 +282,26 @@ def test_a_snapshot_without_a_ca_is_restored(tmp_path):
         first.admin().delete("sys/mounts/pki")
         snapshot = first.snapshot()
     assert "There is no CA at pki/" in second.restore(first, snapshot)
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "prepare",
+    ['mkdir "$0" && mount --bind disk/caveau "$0"', 'ln -s "$PWD/disk/caveau" "$0" && chmod a-w disk'],
+    ids=["bind-mount", "unwritable-parent"],
+)
+def test_a_snapshot_is_restored_into_a_directory_that_cannot_be_replaced(manual_setup, home, prepare):
+    require_namespaces()
+    assert manual_setup("-yes").returncode == 0
+    state = home / ".local/share/caveau"
+    (state / "data").rename(home / "old-data")
+    (home / "disk/caveau").mkdir(parents=True)
+    script = f'{prepare} && exec setpriv --bounding-set=-dac_override "$@"'
+    restore = [CAVEAU, "setup", "-yes", f"-restore={max(state.glob('snapshots/*.snap'))}"]
+    command = ["unshare", "--mount", "sh", "-c", script, state / "data", *restore]
+    assert subprocess.run(command, env=manual_setup.environment, cwd=home).returncode == 0
+    assert (home / "disk/caveau/node-id").exists()
 
 
 _KILLED_SETUP = """
