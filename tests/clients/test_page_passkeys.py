@@ -63,6 +63,7 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
     log_in(page, server)
     page.run("location.hash = arguments[0]", f"#/entity/{entity_id}")
     page.click("Lost phone")
+    page.wait_for_text("because ada has no password")  # This text loads later, and moves the button.
     page.click("Remove and log out")
     invitation = page.run("return document.querySelector('dialog input[readonly]').value")
     page.click("Done")

@@ -35,6 +35,7 @@ class NewOwner(Owner):
     def __init__(self, directory):
         super().__init__(SimpleNamespace(nodes=[Node("caveau", "raft", directory)], token="", key=""))
         self.change_constants("")
+        self._last_base = ""
 
     def change_constants(self, code):
         self.node.argv = [sys.executable, "-c", _HURRIED.format(code)]
@@ -54,12 +55,14 @@ class NewOwner(Owner):
     def own_snapshots(self):
         return sorted(self.node.data.glob("own-snapshot/*.snap"))
 
-    def wait_for_copy(self, other_than=None):
-        def copy():
-            files, base = self.own_snapshots(), self.node.data / "log-base"
-            return len(files) == 1 and files != [other_than] and base.exists() and files[0].name in base.read_text()
+    def wait_for_copy(self):
+        """Wait for a new copy, and return its file. It has the name of the last one if both are from one second."""
 
-        until(copy, problem=lambda: self.node.log)
+        def new_base():
+            files, base = self.own_snapshots(), (self.node.data / "log-base").read_text()
+            return len(files) == 1 and files[0].name in base and base != self._last_base and base
+
+        self._last_base = until(new_base, problem=lambda: self.node.log)
         return self.own_snapshots()[0]
 
     def fill_segment(self):
@@ -68,10 +71,13 @@ class NewOwner(Owner):
 
     def take_scheduled_snapshot(self):
         """Take a snapshot into the directory next to the data, retaining only one, and return its file."""
-        path = "sys/storage/raft/snapshot-auto"
         settings = {"storage_type": "local", "path_prefix": str(self.node.home / "snapshots"), "interval": "24h"}
-        self.call("POST", f"{path}/config/daily", settings)
-        return until(lambda: self.call("GET", f"{path}/status/daily")["last_snapshot_url"])
+        self.call("POST", "sys/storage/raft/snapshot-auto/config/daily", settings)
+        return self.wait_for_scheduled_snapshot()
+
+    def wait_for_scheduled_snapshot(self):
+        """Wait for the status, not the file, or a restart could repeat the snapshot and delete this one."""
+        return until(lambda: self.call("GET", "sys/storage/raft/snapshot-auto/status/daily")["last_snapshot_url"])
 
 
 @pytest.fixture
@@ -96,7 +102,7 @@ def test_the_own_snapshot_is_private_follows_a_rekey_and_gives_way_to_a_schedule
     request = {"secret_shares": 1, "secret_threshold": 1}
     nonce = owner.node.request("PUT", "sys/rekey/init", owner.deployment.token, request)[1]["nonce"]
     owner.call("PUT", "sys/rekey/update", {"key": owner.deployment.key, "nonce": nonce})
-    owner.wait_for_copy(other_than=first)
+    assert owner.wait_for_copy() != first
     owner.take_scheduled_snapshot()
     until(lambda: not owner.own_snapshots())
 
@@ -105,9 +111,9 @@ def test_a_growing_log_gets_new_snapshots_up_to_the_daily_limit(owner):
     owner.change_constants("retention.MAX_RETAINED_BYTES = 30 << 19; own._MAX_ATTEMPTS = 2")
     owner.initialize()
     owner.fill_segment()
-    first = owner.wait_for_copy()
+    owner.wait_for_copy()
     owner.fill_segment()
-    owner.wait_for_copy(other_than=first).write_bytes(b"damaged")
+    owner.wait_for_copy().write_bytes(b"damaged")
     until(lambda: "limit of 2 snapshots" in owner.problems().get("storage_no_copy", ""))
 
 
@@ -178,7 +184,7 @@ def test_a_repair_does_not_take_a_snapshot_from_before_a_restore_for_newer_data(
     subprocess.run([*CAVEAU, *restore], check=True, capture_output=True)
     owner.call("PUT", "sys/unseal", {"key": owner.deployment.key})
     owner.call("PUT", "kv/new", {"value": "1"})
-    later = until(lambda: [*earlier.parent.glob("vault-*.snap")])[0]
+    later = owner.wait_for_scheduled_snapshot()
     if is_upgraded:  # 0.4.0 kept no such record
         (owner.node.data / "snapshots-compared").unlink()
         owner.restart()
@@ -189,7 +195,7 @@ def test_a_repair_does_not_take_a_snapshot_from_before_a_restore_for_newer_data(
 
     credentials = Credentials([], lambda threshold: [owner.deployment.key])
     request = Request(location=location, credentials=credentials, should_revoke_tokens=lambda _: False, dry_run=True)
-    assert repair(request).snapshot.startswith(str(later))
+    assert repair(request).snapshot.startswith(later)
     assert repair(replace(request, snapshot=earlier, dry_run=False)).saved_in
     assert owner.start()
     assert owner.call("GET", "kv/new") == {"value": "1"}

@@ -265,9 +265,9 @@ def test_a_restored_machine_has_no_problems_and_can_be_restored_from_its_own_sna
     first, second, third = (HomeServer(tmp_path / name) for name in ("first", "second", "third"))
     first.set_up(f"-name={HOST_NAME}", f"-port={free_port()}")
     second.restore(first, snapshots("first")[-1].read_bytes())
+    (snapshot,) = snapshots("second")  # The next start takes another if this one's status was not stored in time.
     with second.running():
         assert second.admin().request_data("GET", "sys/problems")["problems"] == []
-    (snapshot,) = snapshots("second")
     third.restore(second, snapshot.read_bytes())
     assert third.ca_file.read_bytes() == first.ca_file.read_bytes()
     with third.running():

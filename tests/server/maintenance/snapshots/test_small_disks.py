@@ -18,7 +18,9 @@ SIZE = 200_000
 
 
 @pytest.fixture(params=KINDS)
-async def server(request, tmp_path):
+async def server(request, tmp_path, monkeypatch):
+    # An idle store empties its WAL, which would free space on the small disk in the middle of a test.
+    monkeypatch.setattr("caveau.storage.checkpoint_scheduler.IDLE_SECONDS", 86400)
     async with on_disk(request.param, tmp_path / "data") as server:
         await put(server, "large", os.urandom(SIZE // 2).hex())
         await put(server, "app", "before")

@@ -42,7 +42,8 @@ def mailbox():
 
 class Ntfy:
     def __init__(self, port):
-        self.url, self._topic = f"ntfy://127.0.0.1:{port}/{SECRET}?mode=private", f"http://127.0.0.1:{port}/{SECRET}"
+        self.url = f"ntfy://127.0.0.1:{port}/{SECRET}?mode=private&cto=60&rto=60"  # Apprise waits only 4 seconds.
+        self._topic = f"http://127.0.0.1:{port}/{SECRET}"
 
     @property
     def messages(self):

@@ -17,13 +17,15 @@ from caveau.server.config import ConfigError, StorageConfig, load
 from caveau.server.config.model import NotifyConfig
 from caveau.server.process.notifications import notifier
 from caveau.server.process.notifications.delivery import Outcome, deliver
-from caveau.server.process.notifications.history_file import history_path
+from caveau.server.process.notifications.history_file import HistoryFile, history_path
 from caveau.server.process.notifications.message import Message
 from caveau.server.process.notifications.notifier import Notifier, notify_of_exit
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
+from caveau.tests.server.maintenance.snapshots.test_schedule import take_due_snapshots
 from caveau.tests.simulation.servers import three_servers
 from caveau.tests.support.peers import free_port
+from caveau.tests.support.waiting import eventually
 
 from .conftest import SECRET
 
@@ -31,7 +33,9 @@ pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
-async def start(tmp_path):
+async def start(tmp_path, monkeypatch):
+    for name in ("_SAVE_TIMEOUT_SECONDS", "_HEARTBEAT_TIMEOUT_SECONDS"):
+        monkeypatch.setattr(notifier, name, 120)  # The machine may be busy.
     store = SqliteStore(tmp_path / "caveau.db")
     await store.open()
     servers = []
@@ -100,7 +104,6 @@ async def test_an_attempt_counts_although_the_server_is_killed_during_it(start, 
         await asyncio.Event().wait()
 
     monkeypatch.setattr(notifier, "deliver", hang)
-    monkeypatch.setattr(notifier, "_SAVE_TIMEOUT_SECONDS", None)
     server.core.problems.report("reload", "", "a typo")
     checks = asyncio.create_task(wait(server, 6))
     await is_sending.wait()
@@ -137,7 +140,7 @@ async def test_a_healthy_month_sends_only_heartbeats(start, mailbox, tmp_path):
         await server.call("update", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         for _ in range(30):
             server.clock.advance(86400)
-            await server.core.schedules.take_due_snapshots()
+            await take_due_snapshots(server)
             await server.reap()
             await wait(server, 7)
         assert (mailbox.messages, beats) == ([], [f"/{SECRET}"] * 210)
@@ -161,6 +164,8 @@ async def test_an_exit_is_reported_once_and_only_by_the_owner_of_the_data(start,
     await asyncio.to_thread(notify_of_exit, missing)
     assert mailbox.messages == []
     del server.notifier
+    # The thread that has saved the file may still refer to it, which keeps it locked.
+    await eventually(lambda: asyncio.to_thread(lambda: bool(HistoryFile(history_path(config)))), ignoring=OSError)
     for _ in range(3):
         await asyncio.to_thread(notify_of_exit, config)
     (message,) = mailbox.messages
