@@ -62,7 +62,8 @@ def test_an_invited_user_logs_in_with_a_passkey_until_the_phone_is_lost(page, ac
 
     log_in(page, server)
     page.run("location.hash = arguments[0]", f"#/entity/{entity_id}")
-    page.click("Lost phone")
+    with page.using_keyboard():  # Cards that are still loading move the button.
+        page.click("Lost phone")
     page.wait_for_text("because ada has no password")  # This text loads later, and moves the button.
     page.click("Remove and log out")
     invitation = page.run("return document.querySelector('dialog input[readonly]').value")
@@ -84,7 +85,8 @@ def test_lost_phone_does_not_lock_out_an_administrator_without_a_password(page, 
     log_in_with_passkey(page)
     page.wait_for_text("Dashboard")
     page.run("location.hash = arguments[0]", f"#/entity/{entity_id}")
-    page.click("Lost phone")
+    with page.using_keyboard():  # Cards that are still loading move the button.
+        page.click("Lost phone")
     page.wait_for_text("this would lock you out")
     assert "Remove and log out" not in page.text
 

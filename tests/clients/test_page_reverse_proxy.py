@@ -84,7 +84,8 @@ def test_behind_caddy_with_a_password_and_a_sub_path(browser, server):
         browser.wait_for_text("Log in")
         browser.open(f"{address}/ui/vault/secrets/secret/show/nested")
         log_in_and_save_a_secret(browser, "nested")
-        browser.click("Share this secret")
+        with browser.using_keyboard():  # The Access button appears later, and moves this one.
+            browser.click("Share this secret")
         browser.click("Create link")
         browser.wait_for_text("Copy link")
         assert browser.run("return document.querySelector('input[readonly]').value").startswith(f"{address}/ui/#/")

@@ -45,7 +45,8 @@ def test_some_values_of_a_secret_are_shared_and_withdrawn(page):
         await fetch("/v1/secret/data/shared", { method: "POST", headers: { "X-Vault-Token": "root" }, body });
         location.hash = "#/secrets/secret/shared";
     """)
-    page.click("Share this secret")
+    with page.using_keyboard():  # The Access button appears later, and moves this one.
+        page.click("Share this secret")
     page.wait_for_text("One-time link")
     page.run("[...document.querySelectorAll('label')].find((each) => each.textContent.trim() === 'username').click()")
     page.click("Create link")

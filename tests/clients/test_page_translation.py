@@ -111,7 +111,8 @@ def test_a_user_is_added_on_translated_pages(page, client):
     page.wait_for_text("zq-ann now has access to secret/zq-door.")
     page.click("Users")
     page.click("zq-ann")
-    page.click("Delete")
+    with page.using_keyboard():  # Cards that are still loading move the button.
+        page.click("Delete")
     page.wait_for_text("zq-ann will no longer be able to log in")
     page.click("Delete")
     page.wait_for_text("zq-ann deleted.")
