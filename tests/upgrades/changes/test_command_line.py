@@ -9,6 +9,7 @@ import os
 import subprocess
 
 import pytest
+import requests
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.released import V0_2, V0_3
 from pysequoia import Tsk
@@ -97,9 +98,12 @@ def generate_root(api, key):
 @compared_with(V0_2)
 def test_a_flooded_pgp_key_is_rejected(release, api):
     user_ids = b"".join(b"\xcd\x05%05d" % number for number in range(100_000))
-    reply = generate_root(api, bytes(Tsk.generate("a@x.y").extract_certificate()) + user_ids)
+    try:
+        body = generate_root(api, bytes(Tsk.generate("a@x.y").extract_certificate()) + user_ids).body
+    except requests.ReadTimeout:  # On a busy machine, the exploit stalls the server for minutes.
+        body = {}
     with release.fixed():
-        assert "takes too long" in str(reply.body)
+        assert "takes too long" in str(body)
 
 
 @compared_with(V0_2)
