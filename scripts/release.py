@@ -8,6 +8,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import platform
 import re
 import runpy
 import shlex
@@ -41,9 +42,9 @@ def release(source: Path, version: str) -> Path:
     with TemporaryDirectory() as directory:
         staging = Path(directory, f"caveau-{version}")
         staging.mkdir()
-        build_packages(source, staging)
+        build_packages(source, version, staging)
         build_documentation(source, staging / f"{staging.name}-docs")
-        build_image(source, version, staging / f"{staging.name}-image.tar")
+        build_image(source, version, staging / f"{staging.name}-image-{platform.machine()}.tar")
         contents = json.dumps(bill_of_materials(source, version), indent=2)
         (staging / f"{staging.name}.cdx.json").write_text(f"{contents}\n")
         (staging / "upgrading.md").write_text(LINK.sub(r"\1", (source / "docs" / "upgrading.md").read_text()))
@@ -54,11 +55,14 @@ def release(source: Path, version: str) -> Path:
         return shutil.copytree(staging, destination)
 
 
-def build_packages(source: Path, target: Path) -> None:
-    """Build the source distribution, and the wheel from it."""
+def build_packages(source: Path, version: str, target: Path) -> None:
+    """Build the source distribution, and the wheel from it. Their version omits the commit, which PyPI rejects."""
     command = [sys.executable, "-m", "uv", "build", "--quiet", "--no-build-isolation", "--no-create-gitignore"]
-    command += ["--python", sys.executable, "--out-dir", str(target), str(source)]
-    subprocess.run(command, env=os.environ | {"PYTHONWARNINGS": "ignore"}, check=True)
+    with TemporaryDirectory() as copy:
+        shutil.copytree(source, copy, ignore=shutil.ignore_patterns(".git"), dirs_exist_ok=True)
+        Path(copy, "PKG-INFO").write_text(f"Version: {version.partition('+')[0]}\n")  # version.py reads it
+        command += ["--python", sys.executable, "--out-dir", str(target), copy]
+        subprocess.run(command, env=os.environ | {"PYTHONWARNINGS": "ignore"}, check=True)
 
 
 def build_documentation(source: Path, archive: Path) -> None:

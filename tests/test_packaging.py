@@ -5,6 +5,7 @@ from __future__ import annotations
 import hashlib
 import json
 import os
+import platform
 import re
 import runpy
 import shutil
@@ -208,7 +209,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
 @pytest.mark.peer
 @pytest.mark.slow
 def test_the_wheel_has_the_packages_and_nothing_else(release):
-    with zipfile.ZipFile(release.files / f"caveau-{release.version}-py3-none-any.whl") as archive:
+    with zipfile.ZipFile(release.files / f"caveau-{RELEASE}-py3-none-any.whl") as archive:
         names = set(archive.namelist())
     shipped = {name for name in names if not name.startswith("caveau-")}
     data = ["py.typed", "auth/aws/certificates.pem", "cli/setup/caveau.hcl", "lab/timeline/page.css",
@@ -254,7 +255,7 @@ def test_a_release_has_the_documentation_site(release):
 @pytest.mark.peer
 @pytest.mark.slow
 def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
-    image = release.files / f"caveau-{release.version}-image.tar"
+    image = release.files / f"caveau-{release.version}-image-{platform.machine()}.tar"
     assert image.exists() != ("apt-get install buildah" in release.output)
     if image.exists():
         with tarfile.open(image) as archive:
@@ -281,7 +282,7 @@ def test_no_two_releases_have_the_same_number(release, tmp_path):
 @pytest.mark.slow
 @pytest.mark.parametrize("package", ["caveau-{version}-py3-none-any.whl", "caveau-{version}.tar.gz", "git"])
 def test_a_package_installed_elsewhere_runs_a_server_for_tests(release, package, tmp_path):
-    source = f"git+file://{release.source}" if package == "git" else release.files / package.format(**release._asdict())
+    source = f"git+file://{release.source}" if package == "git" else release.files / package.format(version=RELEASE)
     uv = [sys.executable, "-m", "uv"]
     subprocess.run([*uv, "venv", "--quiet", "--python", sys.executable, tmp_path / "venv"], check=True)
     bin_dir = tmp_path / "venv" / "bin"
@@ -296,10 +297,35 @@ def test_shop(caveau):
     assert subprocess.check_output(command, env=caveau.environment) == b"hunter2"
 """)
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("PY", "VAULT_"))}
-    for command, expected in {f"{bin_dir}/caveau version": f"Caveau v{release.version}\n",
+    version = release.version if package == "git" else RELEASE  # PyPI rejects a version with a commit
+    for command, expected in {f"{bin_dir}/caveau version": f"Caveau v{version}\n",
                            f"{bin_dir}/pytest -q -p no:cacheprovider": "1 passed"}.items():  # fmt: skip
         run = subprocess.run(command.split(), cwd=tmp_path, env=environment, capture_output=True, text=True)
         assert expected in run.stdout, run.stdout + run.stderr
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ([], "required: --index, --image"),
+        (["--index=", "--image=localhost:1/caveau"], "expected an HTTP or HTTPS URL"),
+        (["--index=http://user:password@localhost:1/", "--image=localhost:1/caveau"], "without credentials"),
+        (["--index=http://localhost:1/", "--image=team/caveau"], "expected HOST/NAME"),
+        (["--index=http://localhost:1/", "--image=localhost:1/caveau:latest"], "without a tag"),
+        (["--index=http://localhost:1/", "--image=localhost:1/caveau"], "lacks the image"),
+    ],
+)
+def test_publishing_needs_explicit_destinations_and_an_image(tmp_path, arguments, message):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    (tmp_path / "version.py").write_text("RELEASE = '1'\nversion = lambda: '1+g2'")
+    files = tmp_path / "dist" / "caveau-1+g2"
+    files.mkdir(parents=True)
+    for name in ("caveau-1-py3-none-any.whl", "caveau-1.tar.gz", "caveau-1+g3-image-aarch64.tar"):  # another commit's
+        (files / name).touch()
+    command = [sys.executable, tmp_path / "scripts" / "publish.py", *arguments]
+    run = subprocess.run(command, capture_output=True, text=True)
+    assert run.returncode
+    assert message in run.stderr
 
 
 def test_stale_build_files_are_not_included_in_the_wheel(tmp_path):
