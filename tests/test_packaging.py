@@ -186,7 +186,7 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
     names = subprocess.run(["git", "ls-files", "-z", "-co", "--exclude-standard"], cwd=ROOT, capture_output=True,
                            check=True).stdout.decode().split("\0")  # fmt: skip
     for name in filter(None, names):
-        if (ROOT / name).is_file() and not name.startswith("tests/"):
+        if (ROOT / name).is_file():
             (source / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, source / name)
     (source / "Dockerfile").write_text("FROM scratch\nCOPY version.py /\nHEALTHCHECK CMD /healthy\n")
