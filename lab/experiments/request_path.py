@@ -213,6 +213,8 @@ class RequestPaths:
 
     def _election_timeout(self, vacancy: Vacancy, at: float) -> Step | None:
         """Follow the next leader until its first campaign. ``describe_vacancies`` says why campaigns have failed."""
+        if not vacancy.outcome:
+            return None
         winner = self._winner(self.leader(vacancy.until))
         node, state = winner.node, self.state(winner.node, at)
         starts = (each.at for each in self._campaigns if each.node == node and vacancy.since <= each.at < winner.at)
