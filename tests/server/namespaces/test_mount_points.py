@@ -88,7 +88,7 @@ async def test_creating_reads_no_other_mount_or_namespace(monkeypatch):
 
             monkeypatch.setattr(view, "list", spy)
         paths = [f"sys/{kind}/{kind}{number}" for kind in ("mounts", "namespaces") for number in range(8)]
-        await asyncio.gather(*(active.ask("POST", path, KV) for path in paths))
+        await asyncio.gather(*(active.call("update", path, KV) for path in paths))
         await standby.core.role.catch_up()
         assert not [key for key in used if "core/" in key]
         assert len([*standby.core.namespaces.tree]) == 8
