@@ -5,11 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
+import sys
 from typing import Any, cast
 
 from .tls import sent_certificates
 
 _MAX_UNSENT_BYTES = 64 << 10
+# Portable builds of Python, such as conda-forge's, use Linux headers that are too old to have this constant.
+_TCP_NOTSENT_LOWAT = 25 if sys.platform == "linux" else getattr(socket, "TCP_NOTSENT_LOWAT", -1)
 
 
 class ClientSocket(asyncio.Protocol):
@@ -72,8 +75,8 @@ class ClientSocket(asyncio.Protocol):
         assert self.transport is not None
         self.transport.set_write_buffer_limits(_MAX_UNSENT_BYTES)
         if (connected := self.transport.get_extra_info("socket")) is not None:
-            with contextlib.suppress(OSError, AttributeError):  # a Unix socket, or a system without this option
-                connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _MAX_UNSENT_BYTES)
+            with contextlib.suppress(OSError):  # a Unix socket, or a system without this option
+                connected.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _MAX_UNSENT_BYTES)
 
     def pause_writing(self) -> None:
         self.writing_paused, self._slow_since = True, self.loop.time()
