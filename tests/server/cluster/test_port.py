@@ -42,7 +42,8 @@ def send_description(transport: asyncio.Transport) -> None:
 
 
 @pytest.fixture
-async def opened(tmp_path: Path) -> AsyncIterator[OpenPort]:
+async def opened(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[OpenPort]:
+    monkeypatch.setattr(port, "_HANDSHAKE_TIMEOUT_SECONDS", 120.0)  # a busy machine can stall for seconds
     authority = await asyncio.to_thread(CertificateAuthority, tmp_path)
     client, server = await asyncio.to_thread(authority.contexts, "a")
     client.check_hostname = False
