@@ -27,8 +27,13 @@ listener "tcp" {{
 
 def write_certificates(directory: Path) -> None:
     """Write certificates and keys for a local server, the client ``web``, and a client from an untrusted CA."""
-    server = Identity("server", CA, names=[x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-    (directory / "ca.pem").write_text(CA.pem)
+    # Since Python 3.13, clients require the CA's key usage and the server's authority key identifier.
+    usage = x509.KeyUsage(False, False, False, False, False, True, True, False, False)
+    server_ca = Identity("servers", ca=True, critical=[usage])
+    signed_by = x509.AuthorityKeyIdentifier.from_issuer_public_key(server_ca.key.public_key())
+    loopback = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
+    server = Identity("server", server_ca, names=[loopback], extensions=[signed_by])
+    (directory / "ca.pem").write_text(server_ca.pem)
     intermediate = Identity("between", CA, ca=True)  # Only the client has the intermediate's certificate.
     for name, identity in (
         ("server", server),
