@@ -56,7 +56,7 @@ def change_address(step):
     reply = step.post(path, address=address) if address else step.send("delete", path)
     if reply and "sudo" not in policies.verdict(step.world.rules_of(caller.policies), path).allowed:
         step.violate("Public address", "it is changed without sudo", caller.name)
-    if published() != ({"address": address} if reply else before):
+    if published()["address"] != (address if reply else before["address"]):
         step.violate("Public address", "the published address does not match the response", caller.name)
     step.relocated = {}
 

@@ -41,7 +41,8 @@ def _is_allowed(world, caller, method, path):
     verdict = policies.verdict(rules, path)
     if verdict.denied or verdict.constrained:
         return False
-    if caller.entity and path.endswith(caller.entity):  # The default policy's rule for reading it has priority.
+    # The default policy's rule for reading one's own entity has priority. A password reset may update that entity.
+    if caller.entity and path.removesuffix("/reset-password").endswith(caller.entity):
         return False
     if re.fullmatch(_ALLOWED_BY_DEFAULT, path):
         return True
