@@ -144,16 +144,25 @@ class Principals:
 
 
 async def _run_concurrently(*requests: Coroutine[Any, Any, object]) -> None:
-    """Send requests with limited concurrency. If one fails, the others are cancelled."""
+    """Send requests with limited concurrency. After a failure, start no more, and wait for those in progress.
+
+    Azure could apply a cancelled request after its rollback.
+    """
     semaphore = asyncio.Semaphore(_MAX_CONCURRENT_REQUESTS)
+    errors: list[Exception] = []
 
     async def send(request: Coroutine[Any, Any, object]) -> None:
         async with semaphore:
-            await request
+            if errors:
+                request.close()
+                return
+            try:
+                await request
+            except Exception as error:
+                errors.append(error)
 
-    try:
-        async with asyncio.TaskGroup() as group:
-            for request in requests:
-                group.create_task(send(request))
-    except ExceptionGroup as failed:
-        raise failed.exceptions[0] from None
+    async with asyncio.TaskGroup() as group:
+        for request in requests:
+            group.create_task(send(request))
+    if errors:
+        raise errors[0]
