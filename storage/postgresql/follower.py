@@ -184,14 +184,15 @@ class Follower(ABC):
 
     async def _query_state(self, session: ClusterSession) -> None:
         """Read the state of the database, check it against what this server knows, and apply the new commits."""
-        # Only what was known before the query can be compared with its result, because this server may acquire the
-        # lease or commit while the query is in flight.
+        # This server may acquire the lease or commit while the query is in flight, and the result need not show that.
         known, applied, sent_at = self._state, self.last_applied, boot_time()
         state, keys = await session.read_state(None if self._holds_lease else applied)
         if self._last_error:
             self._on_reconnect()
         if self._has_lost_writes:
             return
+        if state.epoch > self._state.epoch:
+            applied = self.last_applied  # a later epoch begins after all of this server's commits
         if not _continues(state, known, applied):
             if self._has_cached_data:
                 self._has_lost_writes = True

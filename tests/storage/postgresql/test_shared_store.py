@@ -166,18 +166,34 @@ async def test_servers_stop_serving_if_the_database_has_lost_writes(member, psql
             await store.commit({"k": b"again"})
 
 
-async def test_lost_writes_are_noticed_after_another_server_has_reused_their_numbers(member, relay, database, psql):
+@pytest.mark.parametrize(("is_lost", "is_query_in_flight"), [(True, False), (True, True), (False, True)])
+async def test_lost_writes_are_noticed_after_another_server_has_reused_their_numbers(
+    member, relay, database, psql, is_lost, is_query_in_flight
+):
     old = await member(relay.url(database), leads=True)
+    is_sent, arrives, read_state = asyncio.Event(), asyncio.Event(), old.engine._session.read_state
+
+    async def delayed_read_state(after):
+        is_sent.set()
+        await arrives.wait()
+        return await read_state(after)
+
+    if is_query_in_flight:
+        old.engine._session.read_state = delayed_read_state
+        await is_sent.wait()
     await old.commit({"k": b"lost"})
     relay.cut()
-    await psql("UPDATE caveau_leader SET commits = 0")
+    if is_lost:
+        await psql("UPDATE caveau_leader SET commits = 0")
     new = await member()
     new.engine.election.is_vacant = lambda *_, **__: True
     await eventually(lambda: new.engine.is_leader)
     for _ in range(2):
         await new.commit({"other": b"v"})
     relay.heal()
-    await eventually(lambda: "has lost acknowledged writes" in old.engine.failure)
+    arrives.set()
+    await eventually(lambda: not old.engine.is_leader)
+    assert ("has lost acknowledged writes" in old.engine.failure) == is_lost
 
 
 async def test_a_standby_reloads_everything_if_it_has_missed_an_epoch(member, psql):
