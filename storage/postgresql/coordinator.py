@@ -240,8 +240,8 @@ class Coordinator(Follower):
         transferred = previous is not None and previous.released
         lease = Lease(state.epoch + 1, self.node, self._address, self._session_lock, state.commits, transferred)
         try:
-            if not await self._writer.acquire(lease):
-                return
+            if not await self._writer.acquire(lease) or self._state.epoch > lease.epoch:
+                return  # a late response must not replace the state of a later epoch
             self._state = DatabaseState(lease.epoch, lease.commits, lease)
             self._lease_expiry, self._pruned_up_to = boot_time() + self._lease_seconds, 0
             # Only a member can have a read lease. A server that released its lease, or that succeeds itself, has

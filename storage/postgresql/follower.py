@@ -184,15 +184,17 @@ class Follower(ABC):
 
     async def _query_state(self, session: ClusterSession) -> None:
         """Read the state of the database, check it against what this server knows, and apply the new commits."""
-        # This server may acquire the lease or commit while the query is in flight, and the result need not show that.
-        known, applied, sent_at = self._state, self.last_applied, boot_time()
-        state, keys = await session.read_state(None if self._holds_lease else applied)
+        while True:
+            known, applied, sent_at = self._state, self.last_applied, boot_time()
+            state, keys = await session.read_state(None if self._holds_lease else applied)
+            if self._state is known:  # otherwise the result may predate a lease that this server has acquired
+                break
         if self._last_error:
             self._on_reconnect()
         if self._has_lost_writes:
             return
-        if state.epoch > self._state.epoch:
-            applied = self.last_applied  # a later epoch begins after all of this server's commits
+        if state.epoch > known.epoch:
+            applied = self.last_applied  # a later epoch also has the commits that this server has made meanwhile
         if not _continues(state, known, applied):
             if self._has_cached_data:
                 self._has_lost_writes = True
@@ -200,9 +202,7 @@ class Follower(ABC):
                 self._on_failure()
                 return
             self._apply(state.commits, None)
-        elif state.epoch < self._state.epoch:
-            return  # this server has acquired the lease since the query was sent
-        if state.lease != self._state.lease:
+        if state.lease != known.lease:
             self._next_tick = 0.0
         self._state = state
         self._on_state(sent_at)

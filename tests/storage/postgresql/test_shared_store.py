@@ -166,21 +166,26 @@ async def test_servers_stop_serving_if_the_database_has_lost_writes(member, psql
             await store.commit({"k": b"again"})
 
 
+async def delay_query(store, name="read_state"):
+    """Wait until the store sends this query, and return the event that lets the query reach the database."""
+    is_sent, arrives, query = asyncio.Event(), asyncio.Event(), getattr(store.engine._session, name)
+
+    async def delayed_query(*arguments):
+        is_sent.set()
+        await arrives.wait()
+        return await query(*arguments)
+
+    setattr(store.engine._session, name, delayed_query)
+    await is_sent.wait()
+    return arrives
+
+
 @pytest.mark.parametrize(("is_lost", "is_query_in_flight"), [(True, False), (True, True), (False, True)])
 async def test_lost_writes_are_noticed_after_another_server_has_reused_their_numbers(
     member, relay, database, psql, is_lost, is_query_in_flight
 ):
     old = await member(relay.url(database), leads=True)
-    is_sent, arrives, read_state = asyncio.Event(), asyncio.Event(), old.engine._session.read_state
-
-    async def delayed_read_state(after):
-        is_sent.set()
-        await arrives.wait()
-        return await read_state(after)
-
-    if is_query_in_flight:
-        old.engine._session.read_state = delayed_read_state
-        await is_sent.wait()
+    arrives = await delay_query(old) if is_query_in_flight else asyncio.Event()
     await old.commit({"k": b"lost"})
     relay.cut()
     if is_lost:
@@ -194,6 +199,58 @@ async def test_lost_writes_are_noticed_after_another_server_has_reused_their_num
     arrives.set()
     await eventually(lambda: not old.engine.is_leader)
     assert ("has lost acknowledged writes" in old.engine.failure) == is_lost
+
+
+async def test_a_late_response_to_a_takeover_is_not_mistaken_for_lost_writes(member):
+    first, slow = await member(leads=True), await member()
+    writer, is_acquired, response_arrives = slow.engine._writer, asyncio.Event(), asyncio.Event()
+    acquire = writer.acquire
+
+    async def acquire_with_late_response(lease):
+        slow.engine.election.is_vacant = lambda *_, **__: False
+        await acquire(lease)
+        writer.lease = None
+        is_acquired.set()
+        await response_arrives.wait()
+        writer.lease = lease
+        return True
+
+    writer.acquire = acquire_with_late_response
+    slow.engine.election.is_vacant = lambda *_, **__: True
+    await is_acquired.wait()
+    first.engine.election.is_vacant = lambda *_, **__: True
+    await eventually(lambda: first.engine.is_leader and first.engine.status.term == 3)
+    await first.commit({"k": b"v"})
+    await slow.engine.read_index()
+    query_arrives = await delay_query(slow, "read_members")  # so that no state query is in flight
+    response_arrives.set()
+    await eventually(lambda: slow.engine._takeover is None or slow.engine.status.term < 3)
+    query_arrives.set()
+    assert await slow.engine.read_index() == 1
+    assert not slow.engine.is_leader
+
+
+async def test_a_lost_takeover_is_noticed_after_another_server_has_reused_its_epoch(member, psql):
+    first, old = await member(leads=True), await member()
+    acquire, may_acquire = old.engine._writer.acquire, asyncio.Event()
+
+    async def delayed_acquire(lease):
+        await may_acquire.wait()
+        return await acquire(lease)
+
+    old.engine._writer.acquire = delayed_acquire
+    await first.engine.leave()
+    await eventually(lambda: old.engine._takeover is not None)
+    query_arrives = await delay_query(old)
+    may_acquire.set()
+    await eventually(lambda: old.engine.status.term == 2)
+    await psql(
+        "UPDATE caveau_store SET value = convert_to(jsonb_set(convert_from(value, 'UTF8')::jsonb, '{node}',"
+        " '\"another\"')::text, 'UTF8') WHERE position('lease'::bytea in key) = 2"
+    )
+    query_arrives.set()
+    await eventually(lambda: old.engine._takeover is None)
+    assert "has lost acknowledged writes" in old.engine.failure
 
 
 async def test_a_standby_reloads_everything_if_it_has_missed_an_epoch(member, psql):
