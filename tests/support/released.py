@@ -21,6 +21,7 @@ RELEASES = {
     "39766766": "397667661bbadcdac52e4ca641c4ef9f6f7ba2d6",
     "39768ac1": "39768ac19da12ee1fb396dada8088e56801496e4",
     "a2eddce7": "a2eddce7b209f8fa7945a74a077eccfefba439bb",
+    "2f141d94": "2f141d94607503d6a57241370834d56406edcb18",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES
