@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from ..cli.client_settings import DEFAULT_TIMEOUT_SECONDS
 from ..framework.formats.hcl import Value
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig
 from ..server.config.directives import directive
 from ..server.config.values import FLAG, INTEGER, NATURAL, SECONDS, STRINGS, TEXT, Kind, choice, to_plain
@@ -60,7 +60,7 @@ MODE = Kind(_parse_mode)
 FRACTION = Kind(_parse_fraction)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class VaultConfig:
     """The ``vault`` block: how to reach the server. ``ca_cert_pem`` and ``timeout`` come from the environment."""
 
@@ -84,7 +84,7 @@ class VaultConfig:
         return 1 if self.num_retries < 0 else 1 + (self.num_retries or 12)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class MethodConfig:
     """The ``method`` block: how to log in. Durations are in seconds."""
 
@@ -97,7 +97,7 @@ class MethodConfig:
     exit_on_err: bool = directive(FLAG, False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class SinkConfig:
     """A ``sink`` block: a file to which every new token is written."""
 
@@ -115,7 +115,7 @@ class SinkConfig:
     aad_env_var: str = directive(TEXT, "")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AutoAuthConfig:
     method: MethodConfig
     sinks: tuple[SinkConfig, ...] = ()
@@ -147,7 +147,7 @@ ARGV = Kind(_parse_argv)
 WAIT = Kind(_parse_wait)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class TemplateConfig:
     """A ``template`` block. ``origin`` names it in messages."""
 
@@ -160,7 +160,7 @@ class TemplateConfig:
     function_denylist: tuple[str, ...] = directive(STRINGS, (), "function_denylist", "function_blacklist")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class FileTemplateConfig(TemplateConfig):
     """A template that is rendered to a file. ``wait`` is the minimum and maximum time, in seconds, to wait for further
     changes before rendering.
@@ -178,7 +178,7 @@ class FileTemplateConfig(TemplateConfig):
     wait: tuple[float, float] = directive(WAIT, (0.0, 0.0))
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class EnvTemplateConfig(TemplateConfig):
     """An ``env_template`` block: the value of an environment variable."""
 
@@ -194,7 +194,7 @@ def parse_signal(raw: Value) -> signal.Signals:
         raise ValueError(f"{name[:32]!r} is not a signal: use a name such as SIGTERM") from None
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class ExecConfig:
     """The ``exec`` block: the child process that receives the environment variables."""
 
@@ -203,7 +203,7 @@ class ExecConfig:
     restart_stop_signal: signal.Signals = directive(Kind(parse_signal), signal.SIGTERM)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class TemplatesConfig:
     """The ``template_config`` block."""
 
@@ -217,7 +217,7 @@ def _parse_token_use(raw: Value) -> str:
     return "force" if isinstance(raw, str) and raw.lower() == "force" else "default" if FLAG.parse(raw) else ""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class ProxyConfig:
     """An ``api_proxy`` block, or what a ``cache`` block has in common with it. The agent's own token is used for
     requests without one (``default``), for all (``force``), or for none. With ``prepend_configured_namespace``,
@@ -227,7 +227,7 @@ class ProxyConfig:
     prepend_configured_namespace: bool = directive(FLAG, False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class CacheConfig(ProxyConfig):
     """A ``cache`` block. Static secrets are refreshed every ``static_secret_interval`` seconds. If the server is down
     at that time, they stay cached only if ``static_secret_behavior`` is ``optimistic``.
@@ -243,7 +243,7 @@ class CacheConfig(ProxyConfig):
     )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class PersistConfig:
     """A ``persist`` block: the directory in which tokens and leases are stored for the next agent in the same pod."""
 
@@ -253,20 +253,20 @@ class PersistConfig:
     service_account_token_file: str = directive(TEXT, SERVICE_ACCOUNT_TOKEN)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AgentApiConfig:
     """The ``agent_api`` or ``proxy_api`` block of a listener."""
 
     enable_quit: bool = directive(FLAG, False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AgentListenerConfig:
     listener: ListenerConfig
     api: AgentApiConfig = AgentApiConfig()
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AgentConfig:
     """The agent's whole configuration. ``process`` has the log and PID file directives that it shares with a server."""
 

@@ -22,7 +22,7 @@ from ..cli.errors import CommandError
 from ..cli.flags import Flag, Flags
 from ..cli.invocation import Invocation
 from ..framework.host.files import write_private
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..server.config import ConfigError, ServerConfig, parse_directive
 from ..server.process.os_integration import start_logging
 from .config import (
@@ -61,7 +61,7 @@ class CurrentToken(Method):
         return token_store.current_token() not in ("", self._used)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Source:
     """A secret whose fields become environment variables.
 

@@ -16,7 +16,7 @@ from urllib.parse import parse_qs
 from ..cli.client import APIError, Client, ClientError
 from ..framework.host.files import decode_file_text
 from ..framework.host.paths import exists
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
 from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
@@ -52,7 +52,7 @@ class Key(NamedTuple):
         return f"{_SAVED_KEY_PREFIX}{hashlib.sha256(json.dumps(self).encode()).hexdigest()}"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Entry:
     value: Any = field(repr=False)
     plan: RenewalPlan

@@ -20,7 +20,7 @@ from ..framework.clients.retries import Retries
 from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
 from ..framework.listing import list_response
 from ..framework.params import PageParams
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..framework.token_params import TokenParams
 from ..framework.toolkit.stored_config import KEY, ReadableConfig, check_url
 from ..framework.wire import ANY_CASE
@@ -71,7 +71,7 @@ class LoginParams(Params):
     token: Annotated[str, Field("Personal access token.", sensitive=True)] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(StoredRole):
     """The stored configuration."""
 

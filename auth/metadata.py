@@ -8,13 +8,13 @@ from collections.abc import Mapping, Sequence
 from typing import Any
 
 from ..framework.errors import InvalidRequest
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..framework.wire import COMMA_STRINGS, Wire
 
 _DEFAULT = "default"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MetadataFields:
     """The metadata fields that a setting can select: ``default_fields`` by default, and ``optional_fields`` on
     request.

@@ -2,7 +2,7 @@
 
 Example::
 
-    @dataclass(frozen=True, slots=True)
+    @record_class(frozen=True, slots=True)
     class Role(StoredRole):
         audience: Annotated[str, Field("Audience that tokens must have.")] = ""
 
@@ -31,7 +31,7 @@ from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.messages import NOTHING
 from ..framework.params import PageParams
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..framework.settings import Settings
 from ..framework.storage import ReadView
 from ..framework.stored_record import from_stored, tuples
@@ -41,7 +41,7 @@ from ..framework.wire import LOWER_NAME
 _ROLE_CACHE_SIZE = 1000
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StoredRole(Settings):
     """A stored role with token settings. Subclasses add their own settings."""
 

@@ -9,10 +9,10 @@ from __future__ import annotations
 import re
 
 from ..framework.errors import InvalidRequest
-from ..framework.records import dataclass
+from ..framework.records import record_class
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Partition:
     """An AWS partition, which has its own accounts and regions.
 

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from urllib.parse import urlsplit
 
 from ..framework.errors import InvalidRequest
-from ..framework.records import dataclass
+from ..framework.records import record_class
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Cloud:
     """The hosts of an Azure cloud.
 

@@ -15,7 +15,7 @@ from ..framework import Engine, Field, Params, ReadView, Request, Response, dele
 from ..framework.errors import InvalidRequest, existing
 from ..framework.listing import list_response
 from ..framework.params import PageParams
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..framework.stored_record import from_stored, to_stored
 from ..framework.totp import (
     ALGORITHMS,
@@ -63,7 +63,7 @@ class CodeParams(KeyName):
     code: Annotated[str, Field("The code to check.", sensitive=True, form_required=True)] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Key:
     """A stored TOTP key. ``used`` has the time steps whose codes were accepted and have not yet expired."""
 

@@ -14,7 +14,7 @@ from .listing import list_response
 from .memo import Memo
 from .messages import AS_SENT, Auth, Intent, Lease, Request, Response
 from .params import Field, NoParams, PageParams, Params
-from .records import dataclass
+from .records import dataclass, record_class
 from .repair import RepairRules
 from .routes import delete, head, list_, patch, read, route, scan, update
 from .settings import Settings
@@ -26,6 +26,6 @@ __all__ = [
     "AS_SENT", "LOWER_NAME", "Auth", "CaveauError", "Context", "Engine", "Field", "Intent", "InvalidRequest", "Lease",
     "Memo", "MultipleErrors", "NoParams", "NotFound", "PageParams", "Params", "PermissionDenied", "ReadView",
     "RepairRules", "Request", "Response", "Settings", "System", "Unavailable", "View", "dataclass", "delete",
-    "existing", "head", "later_field", "list_", "list_response", "name_wire", "patch", "read", "recover", "renew",
-    "revoke", "route", "scan", "update",
+    "existing", "head", "later_field", "list_", "list_response", "name_wire", "patch", "read", "record_class",
+    "recover", "renew", "revoke", "route", "scan", "update",
 ]  # fmt: skip

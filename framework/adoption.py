@@ -15,7 +15,7 @@ from typing import Any, Protocol, TypeVar, cast
 
 from .clock import parse_rfc3339
 from .errors import InvalidRequest
-from .records import dataclass
+from .records import record_class
 from .storage import View
 
 T = TypeVar("T")
@@ -24,7 +24,7 @@ _RESTRICTING_PREFIXES = ("allowed", "bound", "denied", "excluded", "permitted", 
 """Word prefixes that mark a setting as one that restricts what an object allows."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class OldMount:
     """A mount of the old server. Keys are relative to its data, and folders end in a slash."""
 

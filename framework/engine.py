@@ -27,7 +27,7 @@ from .messages import Auth, Client, Intent, Lease, Request, Response, WrapInfo
 from .metrics import Value
 from .params import Params
 from .problems import Job, Problems
-from .records import dataclass
+from .records import record_class
 from .repair import RepairRules
 from .routes import METHODS, Declaration, Route, captures
 from .server_files import NO_FILES, ServerFiles
@@ -161,7 +161,7 @@ class System(Protocol):
         """
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Context:
     """The mount of an engine, and the services available to it."""
 

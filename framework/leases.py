@@ -18,11 +18,11 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .records import dataclass
+from .records import record_class
 from .routes import Handler, marker
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeaseKind:
     """The names of the methods for one kind of lease (empty: none), and whether they have effects outside the store."""
 

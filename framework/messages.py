@@ -7,7 +7,7 @@ from dataclasses import field
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
 from .deprecated import old_members
-from .records import dataclass
+from .records import record_class
 from .storage import View
 
 T = TypeVar("T")
@@ -90,7 +90,7 @@ class Advice(str):
     __slots__ = ()
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Trial:
     """A cheap test of saved settings, which has no effect on the other system beyond a login.
 
@@ -104,7 +104,7 @@ class Trial:
 
 
 @old_members(further="subrequests")
-@dataclass(slots=True)
+@record_class(slots=True)
 class Request:
     """One operation on one path of a mount."""
 
@@ -187,7 +187,7 @@ class Request:
         return await work()
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Lease:
     """A secret with a limited lifetime. Times are in seconds; 0 means the mount's default.
 
@@ -207,7 +207,7 @@ class Lease:
     renewal_response: Response | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Intent:
     """A write-ahead record of work outside the store. It is recovered if its request does not commit."""
 
@@ -217,7 +217,7 @@ class Intent:
     time: float = 0.0  # when it was recorded, in seconds since the epoch
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Auth:
     """The result of a login, from which the core creates a token. Times are in seconds; 0 means the default."""
 
@@ -242,7 +242,7 @@ class Auth:
     issue_time: float = 0  # set for a renewal: when the token was created, in seconds since the epoch
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class WrapInfo:
     """A stored response that can be fetched once."""
 
@@ -254,7 +254,7 @@ class WrapInfo:
     wrapped_accessor: str = ""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Response:
     """The response of a handler, which may also return None (204) or a mapping (the ``data`` of a 200 response)."""
 

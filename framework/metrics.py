@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from .records import dataclass
+from .records import record_class
 
 Labels = tuple[tuple[str, str], ...]
 """Sorted by name."""
@@ -43,7 +43,7 @@ class Value(NamedTuple):
     value: float
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Summary:
     """The values observed during a period. ``recent``: the last of them."""
 

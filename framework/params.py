@@ -25,7 +25,7 @@ from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 from .deprecated import old_keywords, old_members
 from .errors import InvalidRequest
 from .messages import Advice
-from .records import dataclass
+from .records import record_class
 from .wire import (
     ANY_CASE,
     BOOL,
@@ -56,7 +56,7 @@ _NO_METADATA: Mapping[Any, Any] = MappingProxyType({})
 
 @old_members(answered="response_type")
 @old_keywords(answered="response_type")
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Field:
     """Describes a parameter. Attach it with ``Annotated[type, Field("...")]``."""
 
@@ -81,7 +81,7 @@ class Field:
 
 
 @old_members(better="is_overridden")
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Spec:
     """A resolved field of a parameter class."""
 

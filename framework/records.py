@@ -16,26 +16,31 @@ from functools import cache
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
+__all__ = ["dataclass", "record_class"]
+
 if TYPE_CHECKING:
-    from dataclasses import dataclass as dataclass
+    from dataclasses import dataclass
+    from dataclasses import dataclass as record_class
 else:
 
-    def dataclass(cls=None, /, *, eq=True, frozen=False, **options):
-        """Like ``dataclasses.dataclass``."""
+    def record_class(cls=None, /, *, eq=True, frozen=False, **options):
+        """Like ``dataclasses.dataclass``, except that only type checkers enforce ``frozen``."""
 
         def make(cls):
             namespace = cls.__dict__
             cls.__doc__ = cls.__doc__ or cls.__name__  # otherwise it is generated from the signature, which takes long
-            record_class = dataclasses.dataclass(cls, eq=False, repr=False, match_args=False, **options)
+            record = dataclasses.dataclass(cls, eq=False, repr=False, match_args=False, **options)
             if "__repr__" not in namespace:
-                record_class.__repr__ = _repr
+                record.__repr__ = _repr
             if eq and "__eq__" not in namespace:
-                record_class.__eq__ = _equal
+                record.__eq__ = _equal
                 if "__hash__" not in namespace or namespace["__hash__"] is None:
-                    record_class.__hash__ = _hash if frozen else None
-            return record_class
+                    record.__hash__ = _hash if frozen else None
+            return record
 
         return make if cls is None else make(cls)
+
+    dataclass = record_class  # the former name, which plugins import
 
 
 @cache

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import Enum, StrEnum, auto
 
-from .records import dataclass
+from .records import record_class
 from .storage import ReadView, View
 
 
@@ -48,7 +48,7 @@ class RepairResult(StrEnum):
 Fate = RepairResult  # Plugins of earlier releases import this name.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LostEntry:
     """The argument of ``RepairRules.rebuild``."""
 

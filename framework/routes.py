@@ -24,7 +24,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, TypeVar
 
 from .params import Params, Spec
-from .records import dataclass
+from .records import record_class
 
 Loss = Literal["nothing", "details", "data"]
 Handler = TypeVar("Handler", bound=Callable[..., Awaitable[Any]])
@@ -44,7 +44,7 @@ _PATTERNS = {
 }  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Declaration:
     """One operation on one path template, as a decorator declares it."""
 
@@ -107,7 +107,7 @@ class Declaration:
         return self.restricts or self.revokes
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Route(Declaration):
     """A declaration with its handler. The help follows from ``doc``, the docstring of the handler."""
 

@@ -1,6 +1,6 @@
 """Stored settings. Each is declared once, as a field of a frozen record:
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     url: Annotated[str, Field("URL of the server.")] = ""
     password: Annotated[str, Field("Its password.", sensitive=True)] = field(default="", repr=False)
@@ -22,11 +22,11 @@ from typing import Any, Self
 
 from .messages import NOTHING
 from .params import Params, Spec, specs_of
-from .records import dataclass
+from .records import record_class
 from .stored_record import StoredRecord
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Settings(StoredRecord):
     @classmethod
     def specs(cls) -> Mapping[str, Spec]:

@@ -2,7 +2,7 @@
 
 A record is stored with the names of its fields. A later version declares new fields with ``later_field``:
 
-    @dataclass(frozen=True, slots=True)
+    @record_class(frozen=True, slots=True)
     class Role(StoredRecord):
         url: str
         regions: tuple[str, ...] = later_field(())
@@ -24,7 +24,7 @@ import orjson
 from .errors import StoredByNewer
 from .formats import jsontext
 from .params import Params
-from .records import dataclass
+from .records import record_class
 
 T = TypeVar("T")
 
@@ -32,7 +32,7 @@ _IGNORABLE: Final = "?"
 LATER: Final = "later"  # metadata of later fields: the end of the stored name, and the default
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StoredRecord:
     """The base class of records that are stored as their own entries. Lists are loaded as tuples."""
 

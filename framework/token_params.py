@@ -23,7 +23,7 @@ from .errors import InvalidRequest
 from .formats.cidr import address_in, check_cidrs, format_cidrs
 from .messages import NOTHING, Auth
 from .params import Field, Params
-from .records import dataclass
+from .records import record_class
 from .stored_record import from_stored, later_field, tuples
 from .wire import LIMITS, PAIRS, SECONDS
 
@@ -31,7 +31,7 @@ _MAX_METADATA_LENGTH = 64 << 10  # every request of the entity reads it
 _TYPES = ("default", "service", "batch")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class TokenSettings:
     """The settings as stored. Lifetimes are in seconds."""
 

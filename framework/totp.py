@@ -14,7 +14,7 @@ from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 from .errors import InvalidRequest
 from .formats.protobuf import Message, field
 from .messages import Response
-from .records import dataclass
+from .records import record_class
 
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")
 DIGITS = (6, 8)
@@ -48,7 +48,7 @@ def _nonstandard_hotp(key: bytes, counter: int, digits: int, algorithm: str) -> 
     return str(number % 10**digits).zfill(digits)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Totp:
     """A key and the parameters for its codes."""
 

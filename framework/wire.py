@@ -13,10 +13,10 @@ from typing import Any
 
 from .clock import parse_rfc3339
 from .formats.jsontext import dumps, loads
-from .records import dataclass
+from .records import record_class
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Wire:
     """A type of value. ``parse`` raises ValueError with a message that users can understand."""
 

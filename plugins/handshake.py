@@ -20,7 +20,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from .. import VAULT_VERSION
 from ..framework.clock import system_datetime
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from ..framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ..framework.tls.trust import load_certificate_chain
 from .errors import PluginNotStarted
@@ -41,7 +41,7 @@ TLS_SERVER_NAME = "localhost"  # go-plugin expects it in both certificates
 REBUILD_ADVICE = "Use a release for Vault 1.12 or later, or rebuild it with the current Vault SDK and API modules"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Credentials:
     """The server's certificate for one start of a plugin, and its key, in PEM format."""
 
@@ -81,7 +81,7 @@ class Credentials:
         return context
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Handshake:
     """The first line that a plugin prints: where it listens, and its certificate in DER format."""
 

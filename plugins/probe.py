@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..framework.errors import CaveauError
 from ..framework.formats.protobuf import Empty
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from .errors import MethodNotImplemented
 from .instance import PluginInstance
 from .process import ProcessPool
@@ -14,7 +14,7 @@ from .spec import Kind, PluginSpec
 _KINDS: dict[int, Kind] = {backend.BACKEND_TYPE_SECRET: "secret", backend.BACKEND_TYPE_AUTH: "auth"}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PluginInfo:
     """``kind`` is None and ``version`` is empty if the plugin does not report them."""
 

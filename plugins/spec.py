@@ -5,12 +5,12 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Literal, TypeAlias
 
-from ..framework.records import dataclass
+from ..framework.records import record_class
 
 Kind: TypeAlias = Literal["secret", "auth", "database"]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PluginSpec:
     """A plugin from the catalog. ``path`` is the absolute path of its binary, which is started only if it has the
     hexadecimal checksum ``sha256``. ``environment`` has entries of the form ``NAME=value``."""

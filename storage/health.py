@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
 from ..framework.problems import MAX_PROBLEMS_PER_KIND, Problem, Problems
-from ..framework.records import dataclass
+from ..framework.records import record_class
 
 Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
 """The kinds of findings, each with its own kind of subject. Each needs a row in ``framework/problem_kinds.py``.
@@ -28,7 +28,7 @@ _PROBLEM_KINDS: Final = {kind: f"storage_{kind}" for kind in KINDS}
 _FINDING_KINDS: Final = {name: kind for kind, name in _PROBLEM_KINDS.items()}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Finding:
     """One problem. ``detail`` explains it to an operator, and ``since`` is when it was first noticed (Unix time)."""
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Iterable
 
-from ..framework.records import dataclass
+from ..framework.records import record_class
 from .listing import child_name
 
 MAX_COMMITS = 65_536
 """Maximum number of commits to keep, however old the oldest transaction is."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class ListingWindow:
     """The part of a listing that a transaction has seen: the children of ``prefix`` after ``after``, up to ``last``
     (None: to the end)."""
@@ -29,7 +29,7 @@ class ListingWindow:
         return name > self.after and (self.last is None or name <= self.last)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Change:
     sequence: int
     keys: Collection[str]

@@ -9,10 +9,10 @@ from time import perf_counter
 from typing import Any
 
 from ..framework.errors import CaveauError, StoreError
-from ..framework.records import dataclass
+from ..framework.records import record_class
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class PendingCommit:
     """A batch that was passed to the physical store. It is settled when it is durable, or has failed with ``error``."""
 
@@ -40,7 +40,7 @@ class PendingCommit:
                 waiter.set_result(None)
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class PendingKey:
     """A key that batches in progress change: the durable value, and the value after the last of these batches."""
 
@@ -49,7 +49,7 @@ class PendingKey:
     pending_commit: PendingCommit
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class PendingRead:
     """A value that is being read from the physical store. It becomes stale if a commit changes its key."""
 
@@ -57,7 +57,7 @@ class PendingRead:
     stale: bool = False
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class PendingListing:
     """A listing in progress. ``present`` contains the keys under its prefix that commits change before it completes,
     and whether they exist in the durable state."""

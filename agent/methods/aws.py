@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from ...cli.client import Client
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import SECONDS, TEXT, choice
 from .clouds import CloudMethod
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _KEYS = ("aws_access_key_id", "aws_secret_access_key", "aws_security_token")
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Aws(CloudMethod):
     type: str = directive(choice("iam", "ec2"), "iam")
     role: str = directive(TEXT, "")

@@ -15,7 +15,7 @@ from urllib.parse import quote, urlencode
 
 from ...cli.client import Client
 from ...cli.transport import TLS, TransportError, exchange, parse_address
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, INTEGER, TEXT, choice
 from .method import Method, NoCredentials
@@ -84,7 +84,7 @@ class CloudMethod(Method):
             )
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Azure(CloudMethod):
     role: str = directive(TEXT, "")
     resource: str = directive(TEXT, "")
@@ -164,7 +164,7 @@ class Azure(CloudMethod):
         return fetch_identity(os.environ["AZURE_AUTHORITY_HOST"], path, {}, "POST", form)
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Gcp(CloudMethod):
     type: str = directive(choice("iam", "gce"), "iam")
     role: str = directive(TEXT, "")

@@ -13,7 +13,7 @@ from typing import Any
 
 from ...cli.client import Client
 from ...cli.files import decode_text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, SECONDS, TEXT
 from ...server.telemetry.logs.logs import values
@@ -37,7 +37,7 @@ def read_credential_file(path: str) -> str:
         raise NoCredentials(f"{path} is not text") from None
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _FileSecret:
     """A secret from a file. ``text`` is the last known one."""
 
@@ -85,7 +85,7 @@ class _SingleSecretMethod(Method):
         return self.secret.has_changed(self.path)
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Jwt(_SingleSecretMethod):
     role: str = directive(TEXT, "")
     path: str = directive(TEXT, "")
@@ -100,7 +100,7 @@ class Jwt(_SingleSecretMethod):
         return "login", {"role": self.role, "jwt": self.read_secret()}
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Password(_SingleSecretMethod):
     """Any auth method that takes a username and a password."""
 
@@ -117,7 +117,7 @@ class Password(_SingleSecretMethod):
         return f"login/{self.username}", {"password": self.read_secret()}
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class TokenFile(_SingleSecretMethod):
     """An existing token. It is looked up instead of a login."""
 
@@ -130,7 +130,7 @@ class TokenFile(_SingleSecretMethod):
         return "", {"token": self.read_secret()}
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Kubernetes(Method):
     role: str = directive(TEXT, "")
     token_path: str = directive(TEXT, SERVICE_ACCOUNT_TOKEN)
@@ -146,7 +146,7 @@ class Kubernetes(Method):
         return "login", {"role": self.role, "jwt": token}
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class AppRole(Method):
     role_id_file_path: str = directive(TEXT, "")
     secret_id_file_path: str = directive(TEXT, "")
@@ -189,7 +189,7 @@ class AppRole(Method):
         return secret_id
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class Certificate(Method):
     name: str = directive(TEXT, "")
     ca_cert: str = directive(TEXT, "")

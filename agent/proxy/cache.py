@@ -16,7 +16,7 @@ from typing import Any
 from urllib.parse import unquote
 
 from ...framework.backoff import Backoff
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...server.telemetry.logs.logs import values
 from ..lifetimes import (
     NOT_EXTENDED,
@@ -55,7 +55,7 @@ class InvalidClear(Exception):
     """A request to clear the cache is invalid."""
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class _Entry:
     """A cached response. ``token`` made the request, which created either a ``lease`` or another token, ``issued``."""
 

@@ -13,7 +13,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field
 
 from ...framework.concurrency import tasks
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...server.telemetry.logs.logs import values
 from ..lifetimes import SuspendAwareClock, is_temporary
 from .upstream import Reply, Unreachable, json_object, static_cache_key
@@ -35,7 +35,7 @@ _MOUNT_LOOKUP_PATH = "/v1/sys/internal/ui/mounts/"
 Send = Callable[[str, str, Mapping[str, str], str, bytes], Awaitable[Reply]]
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class _Entry:
     """A cached static secret. ``headers`` are the request headers that affect the response. ``reply`` is None until the
     agent's new token has read the secret.

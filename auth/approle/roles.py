@@ -22,7 +22,7 @@ from ...framework.formats.cidr import check_cidrs
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME, SECONDS
@@ -43,7 +43,7 @@ class RolePage(RoleName, PageParams):
     pass
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role. ``uid`` is part of the storage keys of its secret IDs. Durations are in seconds."""
 

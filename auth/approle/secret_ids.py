@@ -20,7 +20,7 @@ from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored
 from ...framework.wire import LIMITS, LINE, PAIRS, SECONDS, STRING, Wire
@@ -58,7 +58,7 @@ class AccessorParams(RoleName):
     secret_id_accessor: Annotated[str, Field("Accessor of the secret ID.")] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SecretId:
     """The stored properties of a secret ID. Timestamps are Unix times; ``ends`` is the expiry, or 0 for none."""
 

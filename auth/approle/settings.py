@@ -12,7 +12,7 @@ from typing import Any
 
 from ...framework import Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedPath, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenSettings
 from .roles import Role, RoleIdParams, RoleName, RoleParams, Roles, check_id
 
@@ -21,7 +21,7 @@ _BOUND_CIDR_LIST_WARNING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Setting:
     """The endpoint of one setting. ``name`` is the field, and ``old`` is its legacy name, which is also returned."""
 

@@ -13,12 +13,12 @@ from ...framework import Engine, Field, Params, Request, delete, list_, read, up
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Account:
     """A stored AWS account and the role to assume in it. Without a role, the configured credentials are used
     directly.

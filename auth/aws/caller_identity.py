@@ -17,7 +17,7 @@ from ...clouds.aws_hosts import PARTITIONS, is_service_host, regional_host
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
 from ...framework.formats.jsontext import loads
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .client import Client
 
 SERVER_ID_HEADER = "X-Vault-AWS-IAM-Server-ID"
@@ -38,7 +38,7 @@ _CONNECTION_HEADERS = frozenset(
 """Headers that belong to the connection to STS, and are therefore not copied from the client's request."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SignedRequest:
     """A request signed by a client. ``region`` is the region for which the signature is valid."""
 

@@ -10,12 +10,12 @@ from ...clouds.aws.config import AwsConfig
 from ...clouds.aws.rotation import AwsRoot
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import later_field
 from ...framework.toolkit.stored_config import KEY
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Client(AwsConfig):
     """The stored client configuration."""
 

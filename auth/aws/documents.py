@@ -17,7 +17,7 @@ from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
 from ...framework.host.optional_packages import extra
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .certificates import Key
 
 _MAX_ENCODED_LENGTH = 16 << 10  # In characters.
@@ -29,7 +29,7 @@ _HASHES: Mapping[str, Callable[[], hashes.HashAlgorithm]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Document:
     """The fields of an instance identity document. ``pending`` is the Unix time at which the instance last started."""
 

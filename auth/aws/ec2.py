@@ -13,7 +13,7 @@ import orjson
 
 from ...framework import Auth, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.toolkit.limits import min_limit
@@ -29,7 +29,7 @@ from .tidy import ACCESS_LIST_PREFIX
 _MAX_NONCE_LENGTH = 128
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AccessListEntry:
     """The entry of an instance in ``identity-accesslist``. Timestamps are Unix times."""
 

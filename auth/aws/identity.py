@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, NoParams, Params, Request, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ..metadata import MetadataFields
@@ -24,7 +24,7 @@ _IAM_METADATA = MetadataFields(
 _EC2_METADATA = MetadataFields("ec2_metadata", ("account_id", "auth_type"), ("ami_id", "instance_id", "region"))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Identity(Settings):
     """The stored identity configuration."""
 

@@ -6,12 +6,12 @@ from collections.abc import Iterable, Mapping
 
 from ...clouds.aws.arn import Principal
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from .roles import Role, Roles
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Instance:
     """A running EC2 instance. ``profile`` is the ARN of its instance profile."""
 

@@ -18,7 +18,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode_text
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
 from ..roles import RoleName
@@ -46,7 +46,7 @@ class DeniedTag(Params):
     role_tag: Annotated[str, Field("Value of the tag, which can be encoded in base64.")]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RoleTag:
     """A verified role tag. ``policies`` is None if the tag does not restrict the role's policies."""
 

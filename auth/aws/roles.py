@@ -12,7 +12,7 @@ from ...clouds.aws.arn import Principal
 from ...framework import Field, Request, list_, update
 from ...framework.errors import InvalidRequest
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME
@@ -30,7 +30,7 @@ _EC2_ONLY_FIELDS = ("bound_region", "role_tag", "disallow_reauthentication", "al
 _MAX_TAG_KEY_LENGTH = 127  # EC2's limit, in characters.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role. ``role_id`` is random, and ``tag_key`` is the HMAC key for its role tags."""
 

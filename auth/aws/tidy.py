@@ -17,7 +17,7 @@ from ...framework.errors import NotFound, UnsupportedPath
 from ...framework.listing import list_response
 from ...framework.messages import tidying
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
@@ -47,7 +47,7 @@ class InstanceId(Params):
     instance_id: Annotated[str, Field("ID of the EC2 instance.")]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class TidySettings(Settings):
     """The stored tidy settings of a list."""
 

@@ -11,7 +11,7 @@ from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.rotation import RotatedApplication
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SIGNED_SECONDS
 
@@ -19,7 +19,7 @@ _NANOSECOND_FIELDS = ("retry_delay", "max_retry_delay")
 """As in Vault, these are written in seconds but read in nanoseconds. Terraform converts them."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(AzureAccess):
     """The stored configuration. ``with_defaults`` fills in missing settings from the environment."""
 

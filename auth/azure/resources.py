@@ -7,7 +7,7 @@ import re
 from ...clouds.azure.api import AzureClient
 from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 _RESOURCE_ID = re.compile(
     r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+)/([^/]+)/[^/]+(/[^/]+/[^/]+)*", re.I
@@ -15,7 +15,7 @@ _RESOURCE_ID = re.compile(
 _COMPUTE_VERSION, _PROVIDERS_VERSION, _IDENTITIES_VERSION = "2022-03-01", "2021-04-01", "2023-01-31"  # API versions.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Resource:
     """An Azure resource, such as a virtual machine. ``principals`` holds the object IDs of its identities."""
 

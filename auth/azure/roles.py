@@ -6,14 +6,14 @@ from typing import Annotated
 
 from ...framework import Field, Request, update
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS
 from ..roles import PolicyRoles, RoleName, StoredRole
 from .config import ConfigRoutes
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role."""
 

@@ -12,7 +12,7 @@ import re
 from ...clouds.azure_hosts import get_cloud
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..jwt import claims
 from ..jwt.keysets import KeySet
 from .config import Config
@@ -20,7 +20,7 @@ from .config import Config
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Identity:
     """A managed identity or service principal. ``principal`` is its object ID, and ``application`` its client ID."""
 

@@ -13,7 +13,7 @@ from ...framework.formats.base64text import decode, decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.stored_record import later_field
@@ -55,7 +55,7 @@ class EntryName(Params):
     name: Annotated[str, Field("Name of the certificate role; not case-sensitive.", LOWER_NAME)]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Entry(StoredRole):
     """A stored certificate role, under ``certs/``."""
 
@@ -129,7 +129,7 @@ class EntryParams(EntryName, TokenParams, fields_of=Entry, old=("bound_cidrs", "
     token_ttl: Annotated[int, Field("Initial TTL of tokens.", SECONDS, aliases=("lease",))] = 0
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     """The stored configuration."""
 

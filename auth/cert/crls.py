@@ -17,7 +17,7 @@ from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.problems import Job
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
 from ..refresher import Refresher
@@ -38,7 +38,7 @@ class CrlParams(CrlName):
     url: Annotated[str, Field("URL from which to fetch the CRL.")] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Crl:
     """A stored CRL. ``ends`` is the Unix time of its next update, or 0 if it names none and may change at any time."""
 

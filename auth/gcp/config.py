@@ -8,7 +8,7 @@ from ...clouds.gcp.config import GoogleConfig, parse_key
 from ...clouds.gcp.rotation import GoogleRotation
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ..metadata import MetadataFields
 
@@ -22,7 +22,7 @@ _ALIASES = {"iam_alias": ("role_id", "unique_id"), "gce_alias": ("role_id", "ins
 SERVICES = ("api", "iam", "crm", "compute")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(GoogleConfig):
     """The stored configuration."""
 

@@ -8,12 +8,12 @@ from urllib.parse import quote
 from ...clouds.gcp.api import GoogleClient
 from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 _MAX_PAGES = 20  # Each page lists up to 500 instances.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Instance:
     """An instance as described by its identity token. ``id`` is unique, and ``created`` is a Unix time."""
 

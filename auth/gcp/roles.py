@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Request, list_, update
 from ...framework.errors import InvalidRequest
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, SECONDS, Wire
 from ..roles import PolicyRoles, RoleName, StoredRole
@@ -39,7 +39,7 @@ class EditParams(RoleName):
     remove: Annotated[list[str], Field("Values to remove. For labels, specify the keys.")] = field(default_factory=list)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role. ``role_id`` is random."""
 

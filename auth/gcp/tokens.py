@@ -9,7 +9,7 @@ from typing import Any
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.formats.web_tokens import WebToken
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeySet
 from .instances import Instance
@@ -21,7 +21,7 @@ _MAX_JWT_EXP_SECONDS = 3600
 CLOCK_SKEW_SECONDS = 60
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Token:
     """A verified login JWT.
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
 from ...framework.tls.trust import client_context, public_keys
@@ -22,7 +22,7 @@ _KEY_SOURCES = ("jwt_validation_pubkeys", "jwks_url", "jwks_pairs", "oidc_discov
 _JWKS_PAIR_FIELDS = {"jwks_url", "jwks_ca_pem"}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     """The stored configuration."""
 

@@ -9,7 +9,7 @@ from typing import Annotated, Any, ClassVar
 from ...framework import Field, Request, update
 from ...framework.errors import InvalidRequest
 from ...framework.formats.redirect_uris import redirects_warning
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS
 from ..roles import PolicyRoles, RoleName, StoredRole
@@ -21,7 +21,7 @@ _CALLBACK_MODES = ("client", "direct", "device")
 _OAUTH2_TOKEN_NAMES = ("access_token", "refresh_token", "id_token")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role."""
 

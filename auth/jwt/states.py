@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from ...framework import View
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import from_stored, to_stored
 
 TTL_SECONDS = 600
@@ -27,7 +27,7 @@ _USED_PREFIX = "used/"
 _SWEEP_BATCH_SIZE = 20  # Maximum number of expired entries that are removed with each new one.
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class State:
     """The state of an OIDC login.
 

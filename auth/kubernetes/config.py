@@ -12,7 +12,7 @@ from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest
 from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.messages import Trial
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.tls.trust import certificates_in, public_keys
 from ...framework.toolkit.stored_config import KEY, ReadableConfig
@@ -22,7 +22,7 @@ REVIEW: dict[str, Any] = {"apiVersion": "authentication.k8s.io/v1", "kind": "Tok
 _ISSUER_WARNING = "the issuer of tokens is not checked: issuer needs disable_iss_validation=false"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Cluster):
     """The stored configuration."""
 

@@ -9,7 +9,7 @@ from ...framework import Field, Request, Response, update
 from ...framework.clients.kubernetes_api import parse_selector
 from ...framework.errors import InvalidRequest
 from ...framework.formats.globs import matches
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ..roles import PolicyRoles, RoleName, StoredRole
 from .config import ConfigRoutes
@@ -20,7 +20,7 @@ _AUDIENCE_WARNING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(StoredRole):
     """A stored role."""
 

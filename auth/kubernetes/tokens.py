@@ -8,7 +8,7 @@ from typing import Any
 
 from ...framework.errors import LoginRefused
 from ...framework.formats.web_tokens import WebToken
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.tls.trust import public_keys
 from .config import Config
 
@@ -19,7 +19,7 @@ _parsed_keys = lru_cache(100)(public_keys)
 _LEGACY_CLAIM_PREFIX = "kubernetes.io/serviceaccount/"  # Used by legacy Secret-based tokens, which do not expire.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ServiceAccount:
     """The service account of a token. ``secret`` names the Secret that contains the token, if any."""
 

@@ -14,7 +14,7 @@ from ...framework.clients.ldap.settings import DirectorySettings, split_urls
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest
 from ...framework.host.optional_packages import extra
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams
@@ -39,7 +39,7 @@ _REPLICATION_SECONDS = 86400.0  # How long a replica may still accept only the p
 ROTATION_TASK_ID = "bindpass"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(StoredRole, DirectorySettings):
     """The stored configuration."""
 

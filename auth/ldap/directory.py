@@ -23,7 +23,7 @@ from ...framework.clients.ldap.connection import (
     DirectoryError,
     Rejected,
 )
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .config import USER_FILTER, Config, render_filter
 
 _DEREFERENCING = {
@@ -46,7 +46,7 @@ class CredentialsRejected(Exception):
         self.known = known
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class User:
     """An authenticated user. ``alias`` is the name of the entity alias."""
 

@@ -11,7 +11,7 @@ import orjson
 
 from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.messages import NOTHING
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 _API_TOKEN_ERROR_CODES = ("E0000005", "E0000006", "E0000011")
 """Error codes in 401 and 403 responses that concern the API token, not the user's password or passcode."""
@@ -26,7 +26,7 @@ class CredentialsRejected(Exception):
     """Okta rejected a password or passcode. The message is intended for the user."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Factor:
     """An MFA factor of a user. ``kind`` is Okta's factor type, such as ``push`` or ``token:software:totp``."""
 
@@ -35,7 +35,7 @@ class Factor:
     provider: str
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Transaction:
     """The state of an Okta authentication transaction.
 

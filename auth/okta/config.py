@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.wire import LINE, PASTED
@@ -20,7 +20,7 @@ _DNS_NAME = re.compile(rf"{_DNS_LABEL}(\.{_DNS_LABEL})*")
 _HOST = re.compile(rf"{_DNS_NAME.pattern}(:[0-9]{{1,5}})?")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(StoredRole):
     """The stored configuration."""
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 from ...framework import Auth, Context, Field, Params, Request, Response, read, update
 from ...framework.clients.http_client import HttpClient
 from ...framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied, ServiceUnreachable
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, LINE
 from ..members import is_safe_to_forward
@@ -42,7 +42,7 @@ class NonceParams(Params):
     nonce: Annotated[str, Field("The nonce of a login that is waiting for the user.")]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class User:
     """A user authenticated by Okta. ``login`` is the full username. ``groups`` is None if there is no API token."""
 

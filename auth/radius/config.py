@@ -10,7 +10,7 @@ from typing import Annotated
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.host.optional_packages import extra
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings
 from ...framework.wire import LINE, PASTED, SECONDS
@@ -20,7 +20,7 @@ _MAX_IDENTIFIER_BYTES = 253  # The limit for any attribute (RFC 2865 section 5).
 _MAX_TIMEOUT_SECONDS = 300
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(StoredRole):
     """The stored configuration."""
 

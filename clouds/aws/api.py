@@ -17,7 +17,7 @@ from ...framework.clients.http_client import BaseHttpClient, TransportError
 from ...framework.clients.retries import TRANSIENT_STATUSES, AwsRetries
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..aws_hosts import get_partition, regional_host
 from ..server_credentials import Permission, check_recipients
 from .arn import Principal
@@ -57,7 +57,7 @@ class AwsError(ServiceFailed):
         self.refused = status not in (0, *TRANSIENT_STATUSES)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AssumedRole:
     """An IAM role to assume, for access to another account or for different permissions in the same one."""
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Self
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 _KINDS = ("user", "role", "assumed-role", "instance-profile")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Principal:
     """An IAM user, role, role session or instance profile.
 

@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from typing import Annotated, Self
 
 from ...framework.params import Field, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PASTED
@@ -15,7 +15,7 @@ from ..aws_hosts import get_partition, is_service_host, partition_of, regional_h
 from .signature import Credentials
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AwsConfig(AutomatedRotation):
     """The stored AWS connection settings."""
 

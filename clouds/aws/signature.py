@@ -9,13 +9,13 @@ from dataclasses import field
 from datetime import UTC, datetime
 from urllib.parse import quote
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 EMPTY_BODY_DIGEST = hashlib.sha256().hexdigest()
 """The digest of an empty body."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Credentials:
     key_id: str
     secret: str = field(repr=False)

@@ -11,14 +11,14 @@ from typing import Any
 
 from ...framework.clients.json_api import ApiError
 from ...framework.clock import rfc3339
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .api import AzureClient
 
 RESOURCE_NOT_FOUND = b"Request_ResourceNotFound"
 """The error code that Microsoft Graph returns for an unknown object."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Secret:
     """A newly created client secret. ``key_id`` is its ID in Azure."""
 

@@ -10,7 +10,7 @@ from typing import Annotated, Any, Self
 from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PASTED, SECONDS
@@ -27,7 +27,7 @@ _ENVIRONMENT_VARIABLES = {
 DEFAULT_SECRET_TTL_SECONDS = 4380 * 3600
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AzureAccess(AutomatedRotation):
     """The stored Azure connection settings. ``with_defaults`` fills in the missing ones."""
 

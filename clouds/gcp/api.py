@@ -21,7 +21,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import parse_object
 from ...framework.host.optional_packages import extra
 from ...framework.messages import NOTHING
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.toolkit.stored_config import StoredConfig
 from ..server_credentials import Permission, check_recipients
@@ -38,7 +38,7 @@ _PROPAGATION_ERRORS = (b"NOT_FOUND", b"gserviceaccount.com does not exist", b"in
 _FRESH_TIMEOUT_SECONDS, _FRESH_MAX_RETRIES = 40.0, 20  # Retry limits for such requests.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ServiceAccount:
     """A service account. ``id`` is its unique ID, which changes if the account is recreated with the same name."""
 

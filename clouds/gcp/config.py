@@ -12,7 +12,7 @@ import orjson
 from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PAIRS
@@ -27,7 +27,7 @@ _HOSTS = {"api": "www", "crm": "cloudresourcemanager"}
 _SERVICE = re.compile(r"[a-z][a-z0-9-]{0,62}")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class GoogleConfig(AutomatedRotation):
     """The stored Google Cloud connection settings.
 

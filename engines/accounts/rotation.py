@@ -26,7 +26,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from ...framework import Context, Engine, Intent, System
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, Conflict, Unavailable
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ..failures import notify_on_failure
@@ -38,7 +38,7 @@ _log = logging.getLogger(__name__)
 R = TypeVar("R", bound=AutomatedRotation)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RotationEvent:
     """The events that a rotation publishes: one for each of ``types``, with the suffix ``-fail`` if it fails."""
 

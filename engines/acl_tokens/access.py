@@ -16,7 +16,7 @@ import orjson
 from ...framework import Context, Field, Intent, Params, Request, Response, recover
 from ...framework.errors import InvalidRequest
 from ...framework.messages import Trial
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import from_stored, tuples
 from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings, check_url
@@ -25,7 +25,7 @@ from ..client_tls import tls_context
 from .api import AclApi, RequestRejected
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Access(Settings):
     """The settings that Consul and Nomad have in common."""
 

@@ -10,7 +10,7 @@ from uuid import uuid4
 from ...framework import Field, Lease, NoParams, Params, Request, Response, read, renew, revoke, update
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRINGS, Wire
 from ..stored_roles import RoleName
@@ -21,7 +21,7 @@ _GLOBAL_MANAGEMENT_POLICY_ID = "00000000-0000-0000-0000-000000000001"
 """The ID of Consul's built-in global-management policy, which allows everything."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ConsulAccess(Access):
     scheme: Annotated[str, Field("http or https.", form_choices=("http", "https"))] = "http"
 
@@ -39,7 +39,7 @@ def _parse_identities(raw: Any) -> list[str]:
     return [identity.strip() for text in STRINGS.parse(raw) for identity in text.split(";") if identity.strip()]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored Consul role."""
 

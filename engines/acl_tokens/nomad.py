@@ -23,7 +23,7 @@ from ...framework import (
 )
 from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import Declaration, list_
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
@@ -38,7 +38,7 @@ LEASE_CONFIG_KEY = "lease"
 _MAX_TOKEN_NAME_LENGTH = 256  # in Nomad 0.8.4 and later
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class NomadAccess(Access):
     max_token_name_length: Annotated[
         int, Field("Maximum length of token names. 0 means 256 bytes. Nomad 0.8.3 and earlier need 64.")
@@ -53,7 +53,7 @@ class AccessParams(Params, fields_of=NomadAccess):
     pass
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all tokens."""
 
@@ -65,7 +65,7 @@ class LeaseConfigParams(Params, fields_of=LeaseConfig):
     pass
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored Nomad role."""
 

@@ -11,7 +11,7 @@ from ...clouds.aws.rotation import AwsRoot
 from ...clouds.aws_hosts import PARTITIONS, partition_of, regional_host
 from ...framework import Field, NoParams, Params, Request, Response, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import PASTED, SECONDS, format_duration
@@ -31,7 +31,7 @@ _NO_FEDERATION_WARNING = (
 LEASE_CONFIG_KEY = "lease"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RootConfig(AwsConfig):
     """The configuration as stored."""
 
@@ -106,7 +106,7 @@ def generate_username(template: str, kind: str, display_name: str, role: str, no
     )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeaseConfig(Settings):
     """``config/lease`` as stored."""
 

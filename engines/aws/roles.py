@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import dumps, loads
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import LIMITS, PAIRS, SECONDS
 from ..stored_roles import RoleName, RoleRoutes
@@ -35,7 +35,7 @@ _LEGACY_WARNING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored role. ``legacy`` means that it was created with ``policy`` or ``arn``. Such a role can have two
     credential types, and the request path selects one.

@@ -15,7 +15,7 @@ from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from ...framework.toolkit.schedules import Schedule, normalize_schedule_changes
@@ -30,7 +30,7 @@ _MIN_ROTATION_PERIOD_SECONDS = 60
 _MAX_ACCESS_KEYS = 2  # the limit per IAM user
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StaticRole(Schedule):
     """A stored static role. ``id`` is the user's unique ID, and ``due`` the next rotation, in seconds since the
     epoch.

@@ -11,7 +11,7 @@ from ...framework import Context, Field, NoParams, Params, Request, Response, de
 from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import PASTED, SECONDS
 
@@ -21,7 +21,7 @@ _NO_FEDERATION_WARNING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(AzureAccess):
     """The configuration as stored."""
 

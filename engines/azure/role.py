@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS
 from .grants import GRANTS, Grant, assignment_id
@@ -20,7 +20,7 @@ _MAX_TAG_LENGTH = 256
 Metadata = Annotated[Mapping[str, str], Field("Key-value pairs that are returned with the credentials.", PAIRS)]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored role. ``client_id`` is that of the existing or the persistent application.
 

@@ -8,7 +8,7 @@ from typing import Annotated, Any, TypeAlias
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, SIGNED_SECONDS
 from .role import Metadata
@@ -20,7 +20,7 @@ StaticSecret: TypeAlias = Mapping[str, Any]
 seconds since the epoch."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StaticRole(Settings):
     """A stored static role.
 

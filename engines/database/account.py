@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .credential_types import to_database_credential
 from .servers import DatabaseServer, Refused
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DatabaseAccount:
     """A database user whose credential is rotated.
 

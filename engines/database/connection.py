@@ -16,7 +16,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.globs import matches
 from ...framework.formats.jsontext import dumps, loads
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import from_stored, later_field, to_stored
 from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import STRINGS, parse_bool
@@ -33,7 +33,7 @@ _PASSWORD_IN_KEYWORDS = re.compile(
 _PLACEHOLDERS = ("{{password}}", "'{{password}}'")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Connection(AutomatedRotation):
     """A stored connection. ``details`` are the plugin's settings. The rotation schedule applies to the root user."""
 

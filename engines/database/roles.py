@@ -11,7 +11,7 @@ from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
 from ...framework.formats.globs import matches
 from ...framework.messages import Trial
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS, STRINGS
 from ..stored_roles import RoleName, RoleRoutes
@@ -38,7 +38,7 @@ class CredentialParams(RoleName):
     credential_config: CredentialConfig = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored dynamic role."""
 

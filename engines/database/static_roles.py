@@ -11,7 +11,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import to_stored
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
@@ -31,7 +31,7 @@ _UNKNOWN_PASSWORD_MESSAGE = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StaticRole(AutomatedRotation):
     """A stored static role.
 

@@ -9,7 +9,7 @@ from typing import Annotated
 from ...clouds.gcp.api import account_path
 from ...clouds.gcp.config import parse_key
 from ...framework import Field, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from .bindings import BINDINGS, parse_bindings
 
@@ -31,7 +31,7 @@ class AccountParams(Name):
     token_scopes: Scopes = ()
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Account(Settings):
     """A stored roleset or static account.
 

@@ -9,7 +9,7 @@ from ...clouds.gcp.config import GoogleConfig
 from ...clouds.gcp.rotation import GoogleRotation
 from ...framework import Field, NoParams, Params, Request, Response, read, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.wire import SECONDS
 from ..name_templates import render
 
@@ -25,7 +25,7 @@ _ACCOUNT_ID = re.compile(r"(?=.{6,30}$)[a-z][-a-z0-9]*[a-z0-9]")
 _MAX_ID_LENGTH = 30
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(GoogleConfig):
     """The configuration as stored."""
 

@@ -10,7 +10,7 @@ from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
@@ -22,7 +22,7 @@ from .static_accounts import require_service_account
 _TOKEN_TTL_SECONDS = 3600  # the limit, unless the organization raises it
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ImpersonatedAccount(Settings):
     """A stored impersonated account. ``project`` is the service account's project."""
 

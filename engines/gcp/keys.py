@@ -19,12 +19,12 @@ from ...clouds.gcp.keys import (
 from ...framework import Context, Intent, Request, recover
 from ...framework.clients.json_api import ApiError, settle_if_rejected
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import View
 from .config import ConfigRoutes
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class NewKey:
     """A newly created key. ``response`` is Google's. Settle ``intent`` in the transaction that stores the key's
     owner.

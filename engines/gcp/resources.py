@@ -13,7 +13,7 @@ from typing import Final
 from urllib.parse import quote, urlsplit
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 _TYPES: Final[Mapping[str, str]] = {
     "artifactregistry": "projects/locations/repositories",
@@ -72,7 +72,7 @@ _VERSION = re.compile(r"v\d\w*|alpha|beta")
 _MAX_NAME_LENGTH = 2048
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Resource:
     """A Google Cloud resource. ``path`` is its URL-encoded path in the service's API."""
 

@@ -14,7 +14,7 @@ from ...framework.clients.probe import probe
 from ...framework.errors import InvalidRequest, NotSet
 from ...framework.host.pod import api_address
 from ...framework.messages import Trial
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.tls.trust import certificates_in
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
 
@@ -34,7 +34,7 @@ _REQUIRED_PERMISSIONS = (
 """All permissions that roles can need: verb, API group and resource."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Cluster):
     """The configuration as stored. Without ``kubernetes_host``, it is for the cluster of this server's pod."""
 

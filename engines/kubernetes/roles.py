@@ -14,7 +14,7 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.messages import NOTHING
 from ...framework.params import PageParams
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS, format_duration
 from .. import stored_roles
@@ -34,7 +34,7 @@ class RoleName(stored_roles.RoleName):
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME)]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A role as stored."""
 

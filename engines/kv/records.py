@@ -13,7 +13,7 @@ import orjson
 
 from ...framework.clock import parse_rfc3339
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import LATER, check_known
 from ...framework.toolkit.limits import min_limit
@@ -35,7 +35,7 @@ def _parse_uint32(raw: Any) -> int:
 _UINT32 = Wire("int", INT.schema, _parse_uint32, int)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     """The settings of the mount.
 
@@ -98,7 +98,7 @@ def _later_field(default: Callable[[], Any]) -> Any:
     return field(default_factory=default, metadata={LATER: True})
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Secret:
     """A secret without its data. ``current_version`` 0 means that it has settings, but no data yet.
 

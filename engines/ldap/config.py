@@ -12,7 +12,7 @@ from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation
 
 KEY = "config"
@@ -23,7 +23,7 @@ _REPLICATION_SECONDS = 86400.0  # How long some replicas may accept only the pre
 _ONLY_IF_SET = ("password_policy", "length", "self_managed")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(AutomatedRotation, DirectorySettings):
     """The stored configuration. The rotation schedule applies to ``bindpass``."""
 

@@ -14,7 +14,7 @@ from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest, existing
 from ...framework.host.optional_packages import extra
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings
@@ -34,7 +34,7 @@ class ConfigParams(Params, fields_of=Config):
     pass
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _BindAccount:
     """Adapts the bind account (``binddn``) to the ``Account`` protocol."""
 

@@ -11,7 +11,7 @@ from textwrap import dedent
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats import base64text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .. import name_templates
 
 _LINE = re.compile(r"([A-Za-z][\w.;-]*|\d[\d.]*)(:<|::?) *(.*)", re.DOTALL)
@@ -19,7 +19,7 @@ _MODIFY_OPERATIONS = ("add", "delete", "replace")
 _Parts = tuple[tuple[str, str, tuple["Value", ...]], ...]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Value:
     """The template of an LDIF value. If ``encoded`` is set, its output is base64."""
 
@@ -34,7 +34,7 @@ class Value:
         return text.encode(errors="surrogateescape")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Change:
     """The template of a change to one entry.
 
@@ -54,7 +54,7 @@ class Change:
         return RenderedChange(self.kind, self.dn.render(fields, now).decode(errors="replace").strip(), parts)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RenderedChange:
     """A ``Change`` whose templates have been rendered."""
 
@@ -76,7 +76,7 @@ def parse(text: str) -> list[Change]:
     return changes
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _Line:
     number: int
     text: str

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 from ...framework import Context, Field, Request, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS
@@ -23,7 +23,7 @@ from .names import FolderParams, NestedName, list_folder
 _DAY_SECONDS = 86400
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LibrarySet(Settings):
     """A stored library set."""
 

@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from urllib.parse import quote
 
 from ...framework import Request
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ..accounts import PasswordRotator, RotationEvent
@@ -17,7 +17,7 @@ MIGRATED_CHECK_OUT_ID = "adopted"
 """The placeholder ID for check-outs migrated from Vault or OpenBao, which have no IDs."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LibraryAccount(AutomatedRotation):
     """A stored service account of a library set.
 
@@ -62,7 +62,7 @@ def account_key(username: str) -> str:
     return quote(username.lower(), safe="@")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _ServiceAccount:
     """Adapts a service account to the ``Account`` protocol."""
 

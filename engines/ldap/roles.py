@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.errors import InvalidRequest, existing
 from ...framework.formats.base64text import decode_text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRING
 from ..name_templates import render
@@ -30,7 +30,7 @@ _LDIF_SETTINGS = ("creation_ldif", "deletion_ldif", "rollback_ldif")
 _LDIF = replace(STRING, parse=lambda raw: decode_text(STRING.parse(raw)))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored dynamic role."""
 

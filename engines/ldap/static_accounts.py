@@ -8,7 +8,7 @@ from typing import Annotated, Any
 from ...framework import Field
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import LINE
@@ -17,7 +17,7 @@ from .config_routes import ConfigRoutes, check_encrypted
 from .managed import check_unclaimed, claim, claim_dn, is_dn_unknown
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StaticRole(AutomatedRotation):
     """A stored static role.
 
@@ -60,7 +60,7 @@ class StaticRole(AutomatedRotation):
         }
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _StaticAccount:
     """Adapts a static role's account to ``Account``. On a self-managed mount, it changes its own password."""
 

@@ -12,12 +12,12 @@ from cryptography.x509.oid import AuthorityInformationAccessOID
 
 from ...framework.errors import InvalidRequest
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import from_stored, tuples
 from .x509_extensions import Extensions
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Urls:
     """The AIA and CRL URLs for an issuer's certificates. With ``templates``, they may contain ``{{issuer_id}}`` etc."""
 

@@ -24,7 +24,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from . import pem
 from .aia import Urls
@@ -46,7 +46,7 @@ class UnknownReference(InvalidRequest):
     status = 404
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Key:
     """A private key of the mount.
 
@@ -79,7 +79,7 @@ class Key:
         return key_type_and_bits(self.public)[0]
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Issuer:
     """A CA certificate and its settings.
 
@@ -196,7 +196,7 @@ class Issuer:
         return self.certificate.not_valid_after_utc.timestamp()
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Authorities:
     """All issuers and keys of a mount, by ID.
 

@@ -8,7 +8,7 @@ from cryptography import x509
 
 from ...framework.clock import system_time
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from . import der
 from .aia import Urls
 from .authorities import Issuer
@@ -25,7 +25,7 @@ _ISSUER_EXTENSIONS = (
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class CertificateTemplate:
     """The contents of a certificate that do not depend on its issuer. If ``key_identifier`` is empty, the subject key
     identifier is computed from the key."""

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer
@@ -35,7 +35,7 @@ _BACKDATE_SECONDS = 30
 yet valid, and with it every certificate."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class CrlContents:
     """The contents of a CRL.
 

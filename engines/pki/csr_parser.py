@@ -11,7 +11,7 @@ from cryptography.hazmat import asn1
 from cryptography.x509.oid import ExtensionOID, NameOID
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .keypairs import PublicKey, check_key
 from .lenient_der import PARSE_ERRORS, MalformedExtension, read_request
 from .names import Address, Names, OtherName, alternative_names, unique, unmap_ipv4, validate_uris
@@ -31,7 +31,7 @@ _LIST_EXTENSIONS = (ExtensionOID.SUBJECT_ALTERNATIVE_NAME, ExtensionOID.EXTENDED
 """Extensions that devices send empty if their form was left blank. A certificate must then omit them."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SigningRequest:
     """A parsed certificate signing request (CSR). ``der`` is the original encoding, and the other fields are as in
     ``RequestParts``. A malformed extension is an error only where it is used.

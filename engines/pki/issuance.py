@@ -18,7 +18,7 @@ from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ..external_keys import private_key
 from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions
@@ -40,7 +40,7 @@ _SECONDS_PER_DAY = 86400
 _MAX_INLINE_CSR_BYTES = 4096
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class IssuedCertificate:
     """A signed certificate in DER, with warnings for the client.
 
@@ -60,7 +60,7 @@ class IssuedCertificate:
         return "".join(f"{text}\n" for text in (pem.encode(self.der), *(issuer.pem for issuer in self.issuers)))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RequestedValidity:
     """The requested lifetime of a certificate."""
 

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.wire import format_duration, parse_moment
 
 
@@ -29,7 +29,7 @@ class ValidityLimits(ValidityRequest, Protocol):
     not_after_bound: str
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MountTtls:
     """The default and the maximum validity of certificates of a mount, in seconds."""
 
@@ -37,7 +37,7 @@ class MountTtls:
     max_ttl: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Lifetime:
     """A validity period in seconds since the epoch, with warnings for the client."""
 

@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.hazmat import asn1
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -30,7 +30,7 @@ _OID = re.compile(r"[0-2](?:\.(?:0|[1-9][0-9]{0,38})){1,30}", re.ASCII)
 _MAILBOX = re.compile(r"[\w.!#$%&'*+/=?^`{|}~-]+", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class OtherName:
     """An otherName (RFC 5280, section 4.2.1.6) with a text value. ``oid`` is in dotted notation."""
 
@@ -42,7 +42,7 @@ class OtherName:
         return x509.OtherName(x509.ObjectIdentifier(self.oid), asn1.encode_der(self.value))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Names:
     """The subject names and SANs of one certificate, with warnings for the client.
 

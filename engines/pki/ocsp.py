@@ -16,7 +16,7 @@ from cryptography.x509 import DuplicateExtension, ExtensionNotFound, OCSPNonce, 
 from ...framework.engine import Context
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration
@@ -43,7 +43,7 @@ class Encoded(Params):
     req: Annotated[str, Field("OCSP request in DER, encoded in base64 (RFC 6960, appendix A.1).", path=True)] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _CachedResponse:
     """A cached response, the stored values that it depends on, and when it expires (seconds since the epoch)."""
 

@@ -21,7 +21,7 @@ from pybase64 import b64decode
 
 from ...framework.concurrency.offload import run_in_thread, run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
 from .der import first_value, signed_content
@@ -41,7 +41,7 @@ _PKCS7_SIGNED_DATA_OID = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1
 """The OID that marks a PKCS #7 certificate chain. Windows saves such chains with the PEM label of one certificate."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Bundle:
     """The certificates and private keys in a text, in their original order."""
 

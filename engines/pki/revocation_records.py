@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import from_stored, later_field, to_stored
 from .store import REVOKED_BY
 
@@ -20,7 +20,7 @@ _SHARED = "shared_serial_number"
 such a record to the wrong certificate, so they must reject it, as they do with any unknown field."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Revocation:
     """The revocation of one certificate. ``time`` is in seconds since the epoch, and ``reason`` is a reason code.
 

@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.concurrency.offload import run_external, run_in_thread
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..external_keys import ExternalPrivateKey
 from . import der
 from .keypairs import ML_DSA, PrivateKey, PublicKey, key_type_and_bits
@@ -27,7 +27,7 @@ _HASHES: dict[int, Hash] = {256: hashes.SHA256(), 384: hashes.SHA384(), 512: has
 _HASH_BITS_BY_CURVE = {384: 384, 521: 512}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Algorithm:
     """A signature algorithm, with its name in the API and the type of key that can use it.
 

@@ -24,7 +24,7 @@ from cryptography import x509
 
 from ...framework.engine import Context, Engine
 from ...framework.memo import Memo
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .aia import Urls
@@ -46,7 +46,7 @@ _PUBLIC_URLS = Urls(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Cluster:
     """The URLs of this mount for clients, from ``config/cluster``, but without a slash at the end; empty if not set.
     ``path`` is for ACME (``https://.../v1/pki``), ``aia_path`` for AIA, CRLs and OCSP."""

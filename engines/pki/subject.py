@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from . import der
 from .names import Names
 
@@ -22,7 +22,7 @@ _PRINTABLE = re.compile(r"[A-Za-z0-9 '()+,./:=?-]*")
 _MAX_VALUE_LENGTH = 1024  # characters
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _AttributeType:
     """A subject attribute type, with its maximum length and whether it is a PrintableString (RFC 5280, appendix A)."""
 

@@ -23,7 +23,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response, tidying, with_warning
 from ...framework.metrics import Value, value
 from ...framework.params import Field, NoParams, Params
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS, parse_duration
@@ -103,7 +103,7 @@ _COUNTS = (
 )  # fmt: skip
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class TidyRun:
     """One run of the tidy operation. ``state`` is the value in ``tidy-status``. Times are in seconds since the
     epoch.

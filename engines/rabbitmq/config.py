@@ -9,7 +9,7 @@ from typing import Annotated, Any, TypeVar
 from ...framework import Context, Field, Intent, NoParams, Params, Request, read, recover, update
 from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest, existing
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.stored_config import KEY, StoredConfig, check_url
@@ -32,7 +32,7 @@ class ConnectionParams(Params, fields_of=Connection):
     verify_connection: Annotated[bool, Field("Log in to RabbitMQ before the settings are stored.")] = True
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeaseConfig(Settings):
     """The stored lease settings (``config/lease``), which apply to all users."""
 

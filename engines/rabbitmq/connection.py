@@ -7,11 +7,11 @@ from dataclasses import field
 from typing import Annotated
 
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Connection(AutomatedRotation):
     """The stored connection settings. The rotation schedule applies to the root user's password."""
 
@@ -35,7 +35,7 @@ class Connection(AutomatedRotation):
         return RootCredentials(self.connection_uri, self.username, (self.password, *pending))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RootCredentials:
     """The API URI and credentials of the root user. One of ``passwords`` is the valid one."""
 

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 
 from ...framework import Field, Request, update
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_TEXT, OBJECT
 from ..stored_roles import RoleName, RoleRoutes
@@ -26,7 +26,7 @@ def _parse_map(raw: Any) -> dict[str, Any]:
 _MAP = replace(OBJECT, parse=_parse_map)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored role."""
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .keys import PrivateKey, PublicKey, encode_public_key
 
 TYPES = {"user": 1, "host": 2}
@@ -25,7 +25,7 @@ RSA_ALGORITHMS: dict[str, hashes.HashAlgorithm] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Certificate:
     """The contents of an SSH certificate. Times are in seconds since the epoch.
 

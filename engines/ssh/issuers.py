@@ -11,7 +11,7 @@ import orjson
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..private_keys import load_private_key
 from .keys import PrivateKey
 
@@ -26,7 +26,7 @@ class NoDefaultIssuer(InvalidRequest):
         return [str(self), "keys haven't been configured yet"]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Issuer:
     """An SSH CA key. ``public_key`` is the OpenSSH public key line that servers and clients trust."""
 
@@ -39,7 +39,7 @@ class Issuer:
         return {"issuer_id": self.id, "issuer_name": self.name, "public_key": self.public_key}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Issuers:
     """All issuers of a mount by ID. ``default`` is the ID of the default issuer, or empty if there is none."""
 

@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.serialization import (
 
 from ...framework.concurrency.offload import run_keygen
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..rsa_keys import is_consistent
 
 PrivateKey = ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey
@@ -38,7 +38,7 @@ KEY_TYPE_ALIASES = {
 """The types of public keys that can be signed, each with its short names. Those with ``sk`` are on a security key."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PublicKey:
     """An SSH public key. ``blob`` is its wire encoding, and ``bits`` is its size."""
 

@@ -11,10 +11,10 @@ from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class KeyType:
     """A transit key type and its capabilities.
 

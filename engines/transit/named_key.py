@@ -34,7 +34,7 @@ from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.external_keys import ExternalKey
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import check_known, from_stored, stored_fields, to_stored
 from ...framework.wire import SECONDS
 from ..external_keys import private_key
@@ -52,7 +52,7 @@ HKDF_SHA256, COUNTER_HMAC = "hkdf_sha256", "hmac-sha256-counter"
 """The key derivation functions. OpenBao uses the second for imported keys, as earlier Caveau versions did."""
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Version:
     """One version of a key.
 
@@ -178,7 +178,7 @@ class Version:
         }  # fmt: skip
 
 
-@dataclass(frozen=True)
+@record_class(frozen=True)
 class Key:
     """A named key.
 

@@ -22,7 +22,7 @@ from pybase64 import b64encode_as_string
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode, decode_unpadded, encode_urlsafe
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..external_keys import ExternalPrivateKey, digest
 from .named_key import PrivateKey, PublicKey
 
@@ -51,7 +51,7 @@ class _Digest(hashes.HashAlgorithm):
         self.digest_size = size
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Scheme:
     """The parameters of a signature. Call ``check`` before the other methods.
 

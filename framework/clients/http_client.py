@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 from ..messages import NOTHING
-from ..records import dataclass
+from ..records import record_class
 from ..tls.trust import client_context
 from .proxies import proxy_for_url
 from .retries import Retries
@@ -47,7 +47,7 @@ class ConnectError(TransportError):
     """No connection was established, so the request has certainly had no effect."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Response:
     """An HTTP response. Header names are case-insensitive.
 

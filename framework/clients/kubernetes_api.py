@@ -13,7 +13,7 @@ from ..clock import Clock
 from ..formats.yamltext import loads
 from ..host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from ..params import Field
-from ..records import dataclass
+from ..records import record_class
 from ..settings import Settings
 from . import json_api
 from .http_client import HttpClient
@@ -26,7 +26,7 @@ _REREAD_SECONDS = 60.0  # Kubernetes replaces the files of a pod long before the
 _NOT_IDEMPOTENT = {"repeatable": False}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Cluster(Settings):
     """The base class of stored settings that describe the connection to a cluster's API server."""
 

@@ -18,7 +18,7 @@ from typing import Any, Final
 import orjson
 
 from ..errors import InvalidRequest
-from ..records import dataclass
+from ..records import record_class
 from .regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
 
 Entry = Mapping[str, Any]
@@ -68,7 +68,7 @@ def compile_filter(
     return test
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Exclusion:
     """Fields, as JSON pointers, that are removed from entries that pass ``test``."""
 

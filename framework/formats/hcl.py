@@ -13,7 +13,7 @@ from bisect import bisect_left
 from collections.abc import Callable, Iterator
 from typing import Final, TypeAlias, TypeVar
 
-from ..records import dataclass
+from ..records import record_class
 
 T = TypeVar("T")
 
@@ -39,7 +39,7 @@ class Octal(int):
 Value: TypeAlias = "str | int | float | bool | list[Value] | Block | None"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Item:
     """``key = value`` or ``key "label" ... { }``. In the second case, ``value`` is a ``Block``.
 
@@ -52,7 +52,7 @@ class Item:
     line: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Block:
     """The items between braces, or of the whole document, in their original order."""
 

@@ -8,7 +8,7 @@ import re
 from dataclasses import fields
 from typing import Any
 
-from ..records import dataclass
+from ..records import record_class
 from . import jsontext
 
 MAX_DEPTH = jsontext.MAX_DEPTH - 10
@@ -18,7 +18,7 @@ _VALUE_BYTES = 16  # memory of a parsed value in addition to its text, at least
 _COMPLEXITY_ERROR = "refused JSON input due to high complexity"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Limits:
     """The largest accepted values; below zero means no limit. The names are those of the listener's directives."""
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from pybase64 import b64decode
 
-from ..records import dataclass
+from ..records import record_class
 
 if TYPE_CHECKING:
     from jwt import PyJWS
@@ -24,7 +24,7 @@ _TO_STANDARD_BASE64 = bytes.maketrans(b"-_", b"+/")
 _MALFORMED = "it is not valid base64 and JSON, or a claim is not valid Unicode"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Jws:
     """A JWS in compact serialization. Do not trust ``header`` and ``payload`` until ``is_signed_with`` returns True."""
 
@@ -59,7 +59,7 @@ class Jws:
         return True
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class WebToken:
     """A JWT that a client has presented. Do not trust ``claims`` until ``jws.is_signed_with`` returns True."""
 

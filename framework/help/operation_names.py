@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import Final
 
-from ..records import dataclass
+from ..records import record_class
 
 _VERBS: Final = {"update": "write", "header": "head"}
 _PARAMETER: Final = re.compile(r"\{\w+\}")
@@ -20,7 +20,7 @@ _CONFIGURATION: Final = "configuration"
 _VERBATIM_SEGMENT: Final = "acme"  # paths with this segment keep all of their words in the name
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Names:
     """The naming rules for an engine's operations."""
 

@@ -13,7 +13,7 @@ from typing import Any, ClassVar
 from ..clock import parse_rfc3339
 from ..engine import Engine
 from ..messages import Caller, Request
-from ..records import dataclass
+from ..records import record_class
 from ..storage import ReadView
 
 
@@ -21,7 +21,7 @@ async def noop_handler(req: Request, p: Any) -> None:
     """Do nothing. Use this handler for subrequests that only check authorization."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ExportedSecret:
     """The parts of a secret and its history that a caller can read, exported for a move or copy."""
 

@@ -10,7 +10,7 @@ from ..clock import system_time
 from ..errors import InvalidRequest
 from ..formats import cron
 from ..params import Field, Params
-from ..records import dataclass
+from ..records import record_class
 from ..settings import Settings
 from ..wire import SECONDS
 
@@ -36,7 +36,7 @@ Expression = Annotated[
 Window = Annotated[int, Field("How long after a scheduled time the rotation may still run. 0 means no limit.", SECONDS)]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Schedule(Settings):
     """When a secret is rotated. Durations are in seconds. Without a period or an expression, it is never rotated."""
 
@@ -74,7 +74,7 @@ class ScheduleParams(Params, fields_of=Schedule):
     pass
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AutomatedRotation(Schedule):
     """The settings and state of automatic rotation."""
 

@@ -16,7 +16,7 @@ import orjson
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.metrics import Metrics
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord
 from ...storage.transaction import on_commit
@@ -40,7 +40,7 @@ _DEFAULT_HEADERS: Final = {"correlation-id": False, "user-agent": False, "x-corr
 _SALT_BYTES: Final = 32
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Entry(StoredRecord):
     """An audit device as stored. ``path`` ends in a slash. ``declared`` devices come from the configuration file."""
 
@@ -71,7 +71,7 @@ class Entry(StoredRecord):
         return (self.type, dict(self.options), self.salt) == (other.type, dict(other.options), other.salt)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class ActiveDevice:
     """An active device."""
 

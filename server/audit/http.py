@@ -17,7 +17,7 @@ import orjson
 from ...framework.backoff import Backoff
 from ...framework.clients.proxies import proxy_for_url, proxy_headers
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.tls.trust import client_context, read_certificates
 from .batch import RETRYABLE_STATUSES, ElasticsearchBatch, EntryRejected, JsonLinesBatch, SplunkBatch
 from .options import Options
@@ -28,7 +28,7 @@ _INITIAL_BACKOFF_SECONDS: Final = 0.1
 _MAX_RESPONSE_BYTES: Final = 16 << 20  # a bulk API returns a few hundred bytes per entry
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class HttpDevice:
     """Posts entries to ``uri``, and retries with exponential backoff while the collector is unavailable."""
 

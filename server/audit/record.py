@@ -13,7 +13,7 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 if TYPE_CHECKING:
     from ...framework.clock import Clock
@@ -32,7 +32,7 @@ Entries = tuple[bytes, bytes]
 """The request entry and the response entry. Each is empty if it is not due, or if the device filters it out."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Frame:
     """The JSON fragments shared by all entries with the same token, policy decision, mount and operation.
 
@@ -61,7 +61,7 @@ class Recorder(Protocol):
     async def write_and_wait(self, record: Record) -> None: ...
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class Record:
     """The audit data of one request. The pipeline fills it in, and the audit entries are formatted from it."""
 

@@ -11,7 +11,7 @@ import logging
 from typing import Final
 
 from ...framework.clock import JUMP_SECONDS, Clock, SystemClock, rfc3339
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord, later_field
 
 _log = logging.getLogger("caveau.server.clock")
@@ -23,7 +23,7 @@ _MAX_DOUBT_SECONDS: Final = 3 * SETTLE_SECONDS  # of running time, for a machine
 _MAX_DOWNTIME_SECONDS: Final = 86400.0  # After a longer one, the clock may as well be wrong.
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ClockRecord(StoredRecord):
     """What a clock needs to know after a restart.
 

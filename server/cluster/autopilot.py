@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 from ...framework import Field
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.metrics import Value, value
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS
 
@@ -28,7 +28,7 @@ SETTINGS_KEY = "core/raft/autopilot"
 _MIN_DEAD_SECONDS = 60.0  # so that a node that only restarts is not removed
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AutopilotSettings(Settings):
     """Settings with the names and defaults of Vault. Durations are in seconds."""
 
@@ -60,7 +60,7 @@ class AutopilotSettings(Settings):
             raise InvalidRequest("max_trailing_logs and min_quorum must not be negative")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MemberHealth:
     """The health of one member.
 

@@ -28,7 +28,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from ...framework.errors import StoreError
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.tls.certificates import certificate, common_name, key_pem, new_key
 from ...framework.tls.trust import load_certificate_chain
 
@@ -47,7 +47,7 @@ _NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Credentials:
     """A node's TLS key and certificate, and the CA certificates that it trusts. The validity bounds are Unix times."""
 
@@ -69,7 +69,7 @@ class Credentials:
         return cls(key, certificate, ca_pem, *valid)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class ClusterCa:
     """The cluster's certificate authority.
 

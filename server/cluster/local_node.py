@@ -9,7 +9,7 @@ from typing import Any, Protocol
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from ...framework.clock import Clock
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
@@ -18,7 +18,7 @@ from .port import ClusterPort
 from .store import ClusterStore
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MemberRecord(StoredRecord):
     """What the cluster stores about each member, besides its address.
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from typing import cast
 
 from ...framework.concurrency import tasks
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..http.listening_sockets import BACKLOG, listening_socket
 
 _log = logging.getLogger(__name__)
@@ -32,7 +32,7 @@ _ACCEPT_RETRY_SECONDS = 1.0  # after ``accept`` fails, e.g. for lack of file des
 Factory = Callable[[], asyncio.BaseProtocol]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class NodeInfo:
     """What a node reports about itself. ``active_since`` is the Unix time at which it became the leader, or 0 if it is
     not.

@@ -15,7 +15,7 @@ import orjson
 from ...framework import Field
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings
 
 TOKEN_ID_BYTES = 9
@@ -24,7 +24,7 @@ SECRET_BYTES = 32
 """Length of a secret, in bytes."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class JoinRequest(Settings):
     """A node's request to become a member."""
 

@@ -23,7 +23,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from ...framework import Response
 from ...framework.errors import NoActiveNode, NotActive, OutcomeUnknown, StoreError, Unavailable
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..access.requests.request import LogicalRequest
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded
@@ -83,7 +83,7 @@ class LeaderConnector(Protocol):
         """Connect to the leader. Returns the same as ``loop.create_connection``. Raises OSError and StoreError."""
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class _Connection:
     reader: asyncio.StreamReader
     writer: asyncio.StreamWriter

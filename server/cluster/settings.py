@@ -15,7 +15,7 @@ import orjson
 from ...framework import Field
 from ...framework.errors import InvalidRequest
 from ...framework.host.files import UNREADABLE_ERRNOS, decode_file_text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.tls.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
 from ...storage.unknown_settings import warn_of_unknown
@@ -63,7 +63,7 @@ _JOIN_OPTIONS = (
 )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class JoinTarget:
     """Where to look for a cluster: ``leader_api_addr``, or ``auto_join``, a DNS name. Certificates and keys are PEM."""
 
@@ -119,7 +119,7 @@ class JoinTarget:
         return cls(auto_join_port=int(port), **options)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Settings:
     path: Path
     node_id: str = ""

@@ -8,7 +8,7 @@ from dataclasses import field
 from typing import Any
 
 from ...framework.formats.hcl import Block
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .values import to_plain
 
 OPERATIONS = {"create": "update"} | {name: name for name in ("update", "read", "delete", "list", "patch", "scan")}
@@ -18,7 +18,7 @@ _FIELDS = ("operation", "path", "token", "data", "headers", "allow_failure", "wh
 _NAME = re.compile(r"[A-Za-z_][A-Za-z0-9_-]*")
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class InitRequest:
     """One request of an ``initialize`` block. Each of its ``fields`` is a value, or a mapping with ``eval_source`` that
     refers to one.

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .directives import EMPTY_MAPPING, directive
 from .values import (
     ADDRESS,
@@ -28,7 +28,7 @@ from .values import (
 MIB = 1 << 20
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class ListenerConfig:
     """A listener. Durations are in seconds, where 0 means no limit. Sizes are in bytes."""
 

@@ -6,7 +6,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import field, replace
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .directives import EMPTY_MAPPING, directive, empty_mapping
 from .init_requests import InitRequest
 from .listener import ListenerConfig
@@ -35,7 +35,7 @@ from .values import (
 HOURS = 3600.0
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class StorageConfig:
     """A storage backend. ``type`` is the name of its entry point. The options may be secret."""
 
@@ -57,7 +57,7 @@ PEER = "peer"
 """With this seal, unsealed members of a cluster give the root key to a member that has restarted."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class SealConfig:
     """The seal with the lowest ``priority`` is tried first. Seals without a priority come last, in the order of the
     file."""
@@ -75,7 +75,7 @@ class SealConfig:
         return self.type not in ("shamir", PEER)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AuditConfig:
     """An audit device. Its type and path are the labels of the block, unless the block contains them."""
 
@@ -98,7 +98,7 @@ LOCKOUT_TYPES = ("userpass", "ldap", "approle", "okta", "radius")
 """Auth methods that can have their own rules for lockouts."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class UserLockoutConfig:
     """When a user is locked out after failed logins. See ``ServerConfig.user_lockout``."""
 
@@ -113,7 +113,7 @@ class UserLockoutConfig:
     is_final: bool = False  # whether tuning a mount cannot override ``disable_lockout``
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class TelemetryConfig:
     usage_gauge_period: str = directive(PERIOD, "10m", example='"1h"')
     """Interval at which the token, entity and lease expiration gauges are collected. `none` disables them."""
@@ -146,7 +146,7 @@ class TelemetryConfig:
     """URL of the OpenTelemetry collector to send [traces](telemetry.md) to."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class RegistrationConfig:
     """The Kubernetes pod that the server labels with its state. Empty values are detected from inside the pod."""
 
@@ -157,7 +157,7 @@ class RegistrationConfig:
     """Name of the pod. Defaults to `VAULT_K8S_POD_NAME`, or else the hostname."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class AnomalyDetectionConfig:
     """The thresholds for anomaly detection. Counts are per five minutes."""
 
@@ -171,7 +171,7 @@ class AnomalyDetectionConfig:
     """Minimum number of denied requests in five minutes before a client's denials can be reported as unusual."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class NotifyConfig:
     """Where the server reports its problems."""
 
@@ -186,7 +186,7 @@ class NotifyConfig:
     """What the messages call this server. Defaults to the hostname."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class ApplyConfig:
     """A directory of declarative configuration that the server applies. ``path`` is the label of the block."""
 
@@ -210,7 +210,7 @@ class ApplyConfig:
     origin: str = field(default="", compare=False)
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class ServerConfig:
     """The whole configuration, from ``-config`` and the environment. Durations are in seconds."""
 

@@ -10,7 +10,7 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 
 ADDRESS_KEY: Final = "core/address"
@@ -21,7 +21,7 @@ _URL: Final = r"https?://(?:\[(?P<ip>[^\]:]*:[^\]]*)\]|(?P<name>[^/:]+))(?::(?P<
 _HOST_NAME: Final = r"(?=.{1,253}$)([\w-]{1,63}\.)*(?!\d+$)[\w-]{1,63}"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PublicAddress(StoredRecord):
     """``url`` has no trailing slash, and is empty if no address is set."""
 

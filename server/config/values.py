@@ -16,7 +16,7 @@ from typing import Any, TypeAlias
 import orjson
 
 from ...framework.formats.hcl import Block, Octal, Value
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.wire import INT, parse_bool, parse_duration, type_name
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
@@ -26,7 +26,7 @@ DEFAULT_PORT = 8200
 _ADDRESS_PATTERN = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\d{1,5}))?")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Kind:
     """The type of a directive: how its value is parsed, and how the values of two files are merged."""
 

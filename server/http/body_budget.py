@@ -20,7 +20,7 @@ from ipaddress import ip_address
 
 from ...framework.errors import Unavailable
 from ...framework.host.machine import system_memory
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..config import ServerConfig
 
 _CHECK_INTERVAL_SECONDS = 0.25  # between progress checks, while bodies are waiting
@@ -43,7 +43,7 @@ class BodyBudgetExhausted(Unavailable):
         super().__init__(f"{message} (max_total_request_size, a setting of the server)")
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class Pool:
     """A quota of ``size`` bytes for all bodies, or for those of one client. ``bodies`` is ordered oldest first.
 
@@ -73,7 +73,7 @@ class Pool:
         return fits or (not self.is_congested and next(candidates, None) is share)
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class HeldResponse:
     """The body of a response, until it has been sent. ``abort`` closes its connection."""
 
@@ -100,7 +100,7 @@ class HeldResponse:
         self._budget.remove_response(self)
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class BodyReservation:
     """The memory reserved for one request body, or for building one response, which has no ``stop``.
 

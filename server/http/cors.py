@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...framework.trials import ADVICE_HEADER
 
@@ -15,7 +15,7 @@ HEADERS = (
 _MAX_AGE = "300"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Cors(StoredRecord):
     """The stored CORS configuration. By default, no cross-origin requests are allowed."""
 

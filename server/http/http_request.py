@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from multidict import CIMultiDictProxy
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..access.requests.request import ClientConnection
 from ..config import ListenerConfig
 from .outbox import Outbox
@@ -31,7 +31,7 @@ class Target(NamedTuple):
     query: Mapping[str, Any]
 
 
-@dataclass(slots=True, weakref_slot=True, eq=False)
+@record_class(slots=True, weakref_slot=True, eq=False)
 class CachedHeaders:
     """A head cache entry: the headers of requests whose body has ``length`` bytes.
 
@@ -45,7 +45,7 @@ class CachedHeaders:
     heads: dict[bytes, CachedHead] = field(default_factory=dict)
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class CachedHead:
     """A cached request line with its headers. ``target`` caches the edge's parse of the line."""
 
@@ -90,7 +90,7 @@ class RequestConnection(ClientConnection, Protocol):
     def reset_timeouts(self) -> None: ...
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class HttpRequest:
     """A parsed HTTP request.
 

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Protocol, cast, runtime_checkable
 
 from ...framework import Request, Response, View
 from ...framework.errors import InvalidRequest, NotFound, UnsupportedPath
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
@@ -39,7 +39,7 @@ class PasskeyAuthMethod(Protocol):
     async def login_with_passkey(self, req: Request, username: str) -> Response: ...
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Account:
     """The userpass account to which an entity's alias refers. It may have been deleted."""
 
@@ -101,7 +101,7 @@ def alias_of(profile: Profile, login: str) -> Alias | None:
     return next((each for each in profile.entity.aliases if login_key(each.mount_accessor, each.name) == login), None)
 
 
-@dataclass
+@record_class
 class Accounts:
     """The accounts in the auth mounts of a namespace, including disabled mounts that can be restored."""
 

@@ -16,7 +16,7 @@ from functools import partial
 from typing import Final
 
 from ...framework.errors import StorageDamaged
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import View
 from ...storage.prefix_deletion import delete_prefix
 from ...storage.store import MAX_ATTEMPTS, Store
@@ -62,7 +62,7 @@ class Event(Enum):
     REPAIRED = "Repair", "`caveau operator repair -revoke-tokens`, which applies to all users"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Revocation:
     """An event for one entity, in the transaction ``view``, and what it has revoked.
 
@@ -92,7 +92,7 @@ class Revocation:
         return self.mounts is None or mount_accessor in self.mounts
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Kind:
     """A kind of credential.
 
@@ -111,7 +111,7 @@ class Kind:
     suspended_by: Collection[Event] = ()
 
 
-@dataclass
+@record_class
 class CredentialRevoker:
     """Applies events to the credentials of the entities in one namespace."""
 

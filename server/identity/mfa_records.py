@@ -16,7 +16,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 from ...framework.params import Field
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.settings import Settings as StoredSettings
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord, from_stored, later_field, to_stored, tuples
@@ -30,7 +30,7 @@ _UserName = Annotated[str, Field(
 )]  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class TotpSettings(StoredSettings):
     """The settings of a TOTP method, whose codes come from an authenticator app (RFC 6238)."""
 
@@ -68,7 +68,7 @@ class TotpSettings(StoredSettings):
         return Totp.new(self.key_size, period=self.period, digits=self.digits, algorithm=self.algorithm, skew=self.skew)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DuoSettings(StoredSettings):
     kind: ClassVar[str] = "duo"
 
@@ -86,7 +86,7 @@ class DuoSettings(StoredSettings):
                 "use_passcode": self.use_passcode, "username_format": self.username_format}  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class OktaSettings(StoredSettings):
     """The settings of an Okta method. ``production`` is the legacy way to select the host, and is None if ``base_url``
     is used.
@@ -112,7 +112,7 @@ class OktaSettings(StoredSettings):
         return {**host_fields, "mount_accessor": "", "org_name": self.org_name, "username_format": self.username_format}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PingIdSettings(StoredSettings):
     """The contents of an organisation's PingID settings file. ``use_base64_key`` signs requests and responses."""
 
@@ -139,7 +139,7 @@ METHOD_TYPES: dict[str, type[Settings]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Method(StoredRecord):
     """An MFA method. ``name`` is either empty or unique within the namespace."""
 
@@ -175,7 +175,7 @@ PASSKEY_METHOD_ID = "passkey"
 still use the other methods of an enforcement, and denies a login that has none."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Enforcement(StoredSettings):
     """A login enforcement: a rule that requires MFA for the logins that match any of its target lists. Any one of its
     methods satisfies it.
@@ -212,7 +212,7 @@ class Enforcement(StoredSettings):
         return {*self.mfa_method_ids, PASSKEY_METHOD_ID} if self.accepts_passkeys else {*self.mfa_method_ids}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Secret(StoredRecord):
     """An entity's key for a TOTP method. ``used`` is the time step of the last accepted code.
 

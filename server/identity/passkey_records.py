@@ -14,7 +14,7 @@ from typing import Any, Final, Self
 import orjson
 
 from ...framework.clock import rfc3339
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, from_stored, tuples
 from ...framework.toolkit.folder import Folder
@@ -22,7 +22,7 @@ from ...framework.toolkit.folder import Folder
 CONFIG_NAME: Final = "current"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RelyingParty(StoredRecord):
     """The domain for which authenticators create passkeys, and the origins of the web UI that may use them.
 
@@ -33,7 +33,7 @@ class RelyingParty(StoredRecord):
     origins: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Passkey(StoredRecord):
     """A WebAuthn credential. ``public_key`` is a COSE key.
 
@@ -63,7 +63,7 @@ class Passkey(StoredRecord):
         }
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Passkeys(StoredRecord):
     passkeys: tuple[Passkey, ...]
 

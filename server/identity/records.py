@@ -13,7 +13,7 @@ from typing import Any, ClassVar, Self
 
 import orjson
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ..access.policy.kv_grants import KvGrant
 
@@ -50,7 +50,7 @@ def display_policies(record: Entity | Group) -> tuple[str, ...]:
     return record.written_policies or record.policies
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Alias:
     """The name of an entity or group in an auth mount."""
 
@@ -64,7 +64,7 @@ class Alias:
     merged_from: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Entity(StoredRecord):
     """A user or machine, regardless of how it logs in."""
 
@@ -106,7 +106,7 @@ class Entity(StoredRecord):
         return from_stored(cls, values | {"aliases": aliases})
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Group(StoredRecord):
     """A group of entities. Memberships are stored separately, so that many entities can join concurrently."""
 
@@ -137,7 +137,7 @@ class Group(StoredRecord):
         return from_stored(cls, values | {"alias": values["alias"] and from_stored(Alias, tuples(values["alias"]))})
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Invitation(StoredRecord):
     """The pending invitation of an entity. ``password`` is the random password of the user until it is accepted.
 
@@ -153,7 +153,7 @@ class Invitation(StoredRecord):
     assigns_passkey: bool = later_field(False, ignorable=True)  # see mfa.changes.Enrollment
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Profile:
     """An entity with its groups, policies and aliases, as a request needs them. It also provides the values for policy
     templates.

@@ -16,7 +16,7 @@ from dataclasses import field
 from typing import Final
 
 from ...framework.clock import Clock
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, later_field
 from ..access.tokens.entry import TokenEntry
@@ -26,7 +26,7 @@ MAX_GRANTS_PER_ENTITY: Final = 100
 SESSIONS_FOLDER: Final = "identity/refresh-session/"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RefreshGrant(StoredRecord):
     """What an application may obtain with its current refresh token. Times are in seconds since the epoch."""
 

@@ -14,7 +14,7 @@ from ...framework.clock import Clock
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...storage.store import MAX_ATTEMPTS, Store
 from ...storage.transaction import on_commit
@@ -31,7 +31,7 @@ _MAX_DESCENDANTS: Final = 8  # of each session in that transaction; ``TokenTrees
 _MAX_WAIT_SECONDS: Final = 10.0
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class SessionRevocations:
     _namespace: Namespace
     _store: Store

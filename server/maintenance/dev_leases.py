@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from ...framework import Engine, Field, InvalidRequest, Lease, Params, Request, Response, existing
 from ...framework.leases import renew, revoke
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import delete, list_, read, update
 from ...framework.stored_record import StoredRecord
 from ...framework.wire import ANY, SECONDS
@@ -15,7 +15,7 @@ from ...framework.wire import ANY, SECONDS
 _PREFIX = "secret/"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeasedSecret(StoredRecord):
     """``values`` holds the data of the next reads. The last one is repeated."""
 

@@ -14,7 +14,7 @@ from urllib.parse import quote
 
 from ...framework.errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework.messages import NOTHING
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import Route
 from ...framework.storage import View
 from ...framework.wire import name_wire
@@ -34,7 +34,7 @@ _MAX_ENCODED_CHARACTER_BYTES: Final = 12
 _UNESCAPED: Final = "/!$&'()*+,:;=@[]"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class ResolvedPath:
     """A canonical path within a namespace. Without a ``route``, ``problem`` says why there is none."""
 

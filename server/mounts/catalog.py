@@ -16,7 +16,7 @@ import orjson
 
 from ...framework import View
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored, tuples
 from ...plugins import Kind
@@ -30,7 +30,7 @@ _VERSION = re.compile(rf"v?([0-9]+(?:\.[0-9]+)*)(?:-({_IDENTIFIERS}))?(?:\+({_ID
 _MAX_VERSION_LENGTH = 128
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PluginRegistration:
     """One version of a plugin. ``command`` is a path in the plugin directory.
 
@@ -43,7 +43,7 @@ class PluginRegistration:
     environment: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class CatalogEntry:
     """A plugin in the catalog. The empty key in ``versions`` is the unversioned plugin.
 

@@ -39,7 +39,7 @@ import zlib
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 
@@ -57,7 +57,7 @@ _RESTRICTING_KEY = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Namespace(StoredRecord):
     """A namespace record. ``id`` is used in storage keys. ``path`` ends in a slash, and is empty for the root.
 

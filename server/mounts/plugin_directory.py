@@ -8,14 +8,14 @@ from pathlib import Path
 
 from ...framework.errors import InvalidRequest
 from ...framework.host.paths import is_file
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...plugins import PluginSpec
 from .catalog import CatalogEntry
 
 _WRITABLE_BY_OTHERS = stat.S_IWGRP | stat.S_IWOTH
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PluginDirectory:
     """The plugin directory. ``path`` is empty if none is configured.
 

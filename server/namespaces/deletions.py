@@ -17,7 +17,7 @@ from ...framework import View
 from ...framework.clock import Clock, rfc3339
 from ...framework.concurrency import tasks
 from ...framework.errors import StoreError
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
@@ -34,7 +34,7 @@ _MAX_SYNC_DELETIONS = 1000  # entries that are deleted before the response is se
 _RETRY_SECONDS, _MAX_RETRY_SECONDS = 5.0, 300.0  # backoff between attempts
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Deletion(StoredRecord):
     """A pending deletion of all storage keys under the prefix ``folder``.
 

@@ -13,14 +13,14 @@ import orjson
 
 from ...framework.clock import Clock, rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..mounts.mounts import Mount, Router
 
 _MAX_PENDING_EVENTS: Final = 10_000  # events waiting to be distributed
 _LEASE_EVENT_NAMES: Final = {"issue": "issued", "renew": "renewed", "revoke": "revoked", "expire": "expired"}
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Event:
     """An event in ``namespace`` (a path that ends in a slash, or empty for the root).
 

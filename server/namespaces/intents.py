@@ -27,7 +27,7 @@ from ...framework.concurrency import tasks
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
 from ...framework.problems import Job
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
 from ...framework.toolkit.intact_reads import IntactView
@@ -57,7 +57,7 @@ class RecoveryFailed(InvalidRequest):
     """A request's work in an external system could not be undone or completed."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class IntentEntry(StoredRecord):
     """An intent as stored. ``mount`` is the uuid of its mount, and ``path`` the path of its request. Times are in
     seconds since the epoch. ``holder`` is the node that handled the request. ``error`` is from the last of ``failures``

@@ -15,7 +15,7 @@ from uuid import uuid4
 from ...framework import View
 from ...framework.adoption import NotAdopted
 from ...framework.errors import CaveauError, StoreUnreachable
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.hosted import HostedEngine
 from ...plugins import Kind
 from ...storage.prefix import PrefixView
@@ -31,7 +31,7 @@ T = TypeVar("T")
 _log = logging.getLogger("caveau.server.node")
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class KeptMount(OldEntry):
     """A mount of the old server, with its retained storage entries in ``values``."""
 

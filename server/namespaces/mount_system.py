@@ -15,7 +15,7 @@ from ...framework import Context, Engine, Intent, Lease, Request, Response, View
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.server_files import ServerFiles
 from ...framework.storage import ReadView
 from ...framework.stored_record import stored_fields
@@ -66,7 +66,7 @@ def _load_plugin(kind: str, name: str) -> tuple[Callable[[Context], Engine], str
     return factory, plugins.version(point)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MountSystem:
     """The server's services for the engine of one mount. Implements the framework's ``System`` protocol."""
 

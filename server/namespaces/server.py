@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
 from ...framework import Response
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..access.logins.lockout import Lockout
 from ..access.requests.quotas import Quotas
 from ..access.requests.request import CoreRequest, LogicalRequest
@@ -15,7 +15,7 @@ from ..config.settings import Setting
 from ..mounts.layout import Namespace
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class CurrentValues:
     """Values that the server replaces on a reload, a seal or unseal, a restore, or a change of its role.
 
@@ -41,7 +41,7 @@ class CurrentValues:
         return self._quotas.value
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ServerHooks:
     """Calls from a namespace to the layers above it. Each goes to the component that is in service at the time of the
     call, which may be newer than the caller."""
@@ -64,7 +64,7 @@ class ServerHooks:
     """Makes the listeners request TLS client certificates."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class IntentHolder:
     """This process as the owner of intents. It outlives the namespaces, because requests can outlast a seal."""
 

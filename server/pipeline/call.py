@@ -12,7 +12,7 @@ from typing import Any, Final
 from ...framework import Lease, View
 from ...framework.errors import PermissionDenied, Sealed
 from ...framework.messages import Caller
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
 from ..access.requests.control_group import NeedsApproval
@@ -37,7 +37,7 @@ class Restart(Enum):
     COUNT_TOKEN_USE = auto()
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _RoutedRequest(CoreRequest):
     """A request that came through the pipeline, so that its handler can use subrequests, intents and events."""
 
@@ -78,7 +78,7 @@ class _RoutedRequest(CoreRequest):
         self.on_commit(partial(publish, describe))
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Call:
     """A request with its namespace and its route. ``path`` is relative to the mount."""
 

@@ -20,7 +20,7 @@ from ...framework import Context, Engine
 from ...framework.errors import CaveauError
 from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_file, list_directory
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..config import ConfigError, ListenerConfig, ServerConfig, StorageConfig
 from ..core import Core
 from ..maintenance.apply.api import ApiError
@@ -40,7 +40,7 @@ _INIT_MARKER_FILE = "dev-init-begun"
 unsealed."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class DevOptions:
     """The options of a dev server.
 
@@ -71,7 +71,7 @@ class DevOptions:
         return not (self.control or self.leased_kv or any(_is_leased(*item) for item in seed.items()))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DevKeys:
     """The keys of a dev server. With auto-unseal, ``unseal_key`` is the recovery key."""
 

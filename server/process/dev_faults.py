@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.formats.globs import matches
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..http.http_request import HttpRequest
 from ..http.request_headers import RequestHeaders
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _MAX_DELAY_SECONDS = 60.0
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Fault:
     """An injected fault for the requests that match ``path``."""
 

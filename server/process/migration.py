@@ -20,7 +20,7 @@ import orjson
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats.hcl import HclError, parse
 from ...framework.host.files import decode_file_text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import Physical
 from ...storage.data_file import HasDataFile
 from ...storage.walk import key_batches, row_batches
@@ -36,7 +36,7 @@ _BLOCKS = ("storage_source", "storage_destination")
 _MAX_REPORTED_KEYS = 5  # listed in the error message
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Plan:
     """The configuration of a migration. ``cluster_addr`` is the address of a new node, for a ``raft`` destination."""
 

@@ -15,7 +15,7 @@ from uuid import uuid4
 
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.formats.base64text import decode_unpadded
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...storage.pgp import PgpKey, check_cost
 from .shares import ShareCollector, check_nonce, decode_share
 from .unseal import SealCore
@@ -27,7 +27,7 @@ _ABORTED_MESSAGE = "root generation aborted"
 _OTP_ALPHABET = string.ascii_letters + string.digits
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Attempt:
     nonce: str
     otp: str = field(repr=False)

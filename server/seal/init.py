@@ -10,7 +10,7 @@ from typing import Any
 from ...framework.errors import AlreadyInitialized, InvalidRequest
 from ...framework.listing import list_recursive
 from ...framework.messages import NOTHING
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...storage.barrier import KEYRING, ROOT
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey, check_cost
@@ -20,7 +20,7 @@ from .shares import ShareConfig, format_shares, split_key, validate_share_config
 from .unseal import SealCore
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ExistingKey:
     """An unseal key or recovery key whose shares operators already hold."""
 

@@ -15,7 +15,7 @@ from uuid import uuid4
 import orjson
 
 from ...framework.errors import InvalidRequest, OutcomeUnknown
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey, check_cost
 from ...storage.verified_commit import commit_and_verify
@@ -41,7 +41,7 @@ _NONCE_REQUIRED_SECONDS = 600.0
 """After this time, an operation can be cancelled without its nonce, so that an abandoned one does not block others."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Operation:
     nonce: str
     started_at: float

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...storage import shamir
 from ...storage.pgp import PgpKey, parse_keys
 
@@ -18,7 +18,7 @@ MAX_SIZE = 33
 """Size of a share in bytes: 32 if there is only one (the key itself), otherwise 33."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ShareConfig:
     """The number of shares, and how many of them are required."""
 

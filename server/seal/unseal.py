@@ -13,7 +13,7 @@ from ... import __version__
 from ...framework.clock import Clock
 from ...framework.concurrency import tasks
 from ...framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.storage import Physical, SharedDatabase
 from ...storage.barrier import Barrier, WrongRootKey
 from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey
@@ -26,7 +26,7 @@ log = logging.getLogger(__name__)
 _UNSEAL_BACKOFF_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Hooks:
     """Callbacks into the rest of the server, for sealing, unsealing and root token generation.
 
@@ -46,7 +46,7 @@ class Hooks:
     """Prepares the store for its first entry."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PendingJoin:
     """A pending cluster join, which completes once operators submit the shares of the cluster's unseal key."""
 

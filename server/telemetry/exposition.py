@@ -15,7 +15,7 @@ from typing import Any, NamedTuple
 
 from ...framework.formats import jsontext
 from ...framework.metrics import INTERVAL, Key, Metrics, Summary, Value, quantile
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..config import TelemetryConfig
 from . import runtime
 
@@ -66,7 +66,7 @@ class _Timing(NamedTuple):
     recent: tuple[float, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MetricsSnapshot:
     """A snapshot of all metrics under their exported names. ``started_at`` is the interval's start, as Unix time."""
 

@@ -22,7 +22,7 @@ import asyncpg
 import orjson
 from sqlalchemy import select
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..listing import prefix_end
 from .commits import CHANGE_LOG_PREFIX, change_log_key, changed_keys
 from .database import END_OF_ENTRIES, Database
@@ -42,7 +42,7 @@ _ADVISORY_LOCKS = (
 _ASYNC_COMMIT = "set_config('synchronous_commit', 'off', true)"  # for rows that may be lost in a crash
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Lease:
     """The leader of ``epoch``. It has no expiry time, because servers measure time only on their own clocks."""
 
@@ -55,7 +55,7 @@ class Lease:
     released: bool = False  # whether the node has stopped serving as the leader
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Member:
     """An unsealed server, as of its last heartbeat."""
 
@@ -67,7 +67,7 @@ class Member:
     key_term: int  # the newest encryption key that it has loaded
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DatabaseState:
     """The state of the database at one moment. ``lease`` is None unless a member of a cluster started ``epoch``."""
 

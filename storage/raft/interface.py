@@ -8,7 +8,7 @@ from enum import StrEnum
 from typing import Protocol
 
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.records import dataclass
+from ...framework.records import record_class
 
 
 class Role(StrEnum):
@@ -17,7 +17,7 @@ class Role(StrEnum):
     CANDIDATE = "candidate"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Server:
     """A member of the cluster: a voter, or else a learner. Other nodes connect to ``address``, a ``host:port``."""
 
@@ -26,7 +26,7 @@ class Server:
     voter: bool = True
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Configuration:
     """The members of the cluster from the log entry ``index`` on. It is empty on a node that has not joined yet."""
 
@@ -42,7 +42,7 @@ class Configuration:
         return next((server for server in self.servers if server.id == node_id), None)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Peer:
     """What the leader knows about another member. Durations are in seconds, and None until measured."""
 
@@ -55,7 +55,7 @@ class Peer:
     damaged: bool = False  # it reports that its state machine is damaged or that its log is incomplete
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Status:
     """The current state of a node, as it sees itself."""
 
@@ -87,7 +87,7 @@ class Status:
         return self.previous_configuration or self.configuration
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class CommitTrace:
     """The durations of the stages of one commit on the leader, in seconds."""
 
@@ -102,7 +102,7 @@ class CommitTrace:
     followers: dict[str, FollowerTrace] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class FollowerTrace:
     """The time in seconds from an AppendEntries to its response, and the part of it spent in ``fsync``."""
 

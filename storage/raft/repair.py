@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ...framework.errors import StoreError
 from ...framework.host.paths import is_directory
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .interface import Configuration, Server
 from .log.disk import Directory
 from .log.raft_log import RaftLog
@@ -19,7 +19,7 @@ from .state_machine.base import INITIAL_INDEX, to_updates
 from .state_machine.sqlite import SqliteStateMachine
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Position:
     """How far a node's log reaches. Of two nodes, the one with the greater ``(term, last)`` is more up-to-date
     (§5.4.1)."""

@@ -12,13 +12,13 @@ import orjson
 
 from ...framework.clock import rfc3339, system_time
 from ...framework.host.files import sync_path, write_private
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .location import Location
 
 ALARM_FILE_NAME = "lost-writes"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Alarm:
     """``time`` is when the loss was found (RFC 3339). With ``revoke_tokens``, the next unseal revokes all tokens.
 

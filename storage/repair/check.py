@@ -9,7 +9,7 @@ import sqlite3
 from pathlib import Path
 
 from ...framework.host.paths import exists
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .. import digest
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID
@@ -24,7 +24,7 @@ from .replacement import is_interrupted
 UNREADABLE = "the disk cannot read some of its blocks"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Finding:
     """A problem in one file."""
 

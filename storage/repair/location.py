@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
 from ...framework.host.paths import exists, list_directory
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..table import DATABASE_FILE_NAME, sqlite_store_error
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}
@@ -33,7 +33,7 @@ def repair_advice(arguments: str) -> str:
     return f"Do not delete any files. To recover the data, stop the server and run: caveau operator repair {arguments}"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Location:
     """Where a store is. ``path`` is the directory of ``raft`` storage, or the database file of ``sqlite`` storage."""
 

@@ -13,7 +13,7 @@ import orjson
 
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats import base64text
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from . import Seal, Versioned, WrongSealKey
 from .shamir import ShamirSeal
 
@@ -27,7 +27,7 @@ _PROBE = b"can this be wrapped"
 T = TypeVar("T")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SealHealth:
     """The result of checking the seals against the wrapped root key.
 

@@ -22,7 +22,7 @@ from pkcs11 import (
     Session,
 )
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from . import WrongSealKey, pkcs11_gcm
 
 GCM, CBC, OAEP = "AES_GCM", "AES_CBC_PAD", "RSA_PKCS_OAEP"
@@ -37,7 +37,7 @@ _MECHANISMS_BY_CODE = {0x1087: GCM, 0x1085: CBC, 0x0009: OAEP}
 _IV_SIZE, _MAC_SIZE = 16, 32
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class KeySpec:
     """Identifies an encryption key in a token, and the mechanism to use. ``id`` and ``hmac_id`` are in hex.
 

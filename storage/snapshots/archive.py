@@ -30,7 +30,7 @@ from typing import IO, TYPE_CHECKING, Any
 import orjson
 
 from ...framework.errors import InvalidRequest
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ..entry_stream import decode_entries, encode_entries
 from ..large_files import IncrementalSyncFile, check_free_space
 from .scratch import create_private_file, rejecting_if_full
@@ -51,7 +51,7 @@ _TAR_BLOCK_BYTES = 512  # size of a block in a tar file, in bytes
 _MAX_SMALL_MEMBER_BYTES = 64 << 10  # maximum size in bytes of the members except the state
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Archive:
     """An unpacked snapshot whose checksums are valid. ``state`` is the path of its SQLite file."""
 

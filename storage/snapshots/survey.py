@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import field
 
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from ...framework.toolkit.intact_reads import decrypt_intact
 from ..damaged_keys import original_key
 from ..data_file import Row
@@ -14,7 +14,7 @@ from ..entry_stream import entry_size
 _MAX_KEY_SEARCHES = 100
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Survey:
     """What ``survey`` has found."""
 

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ...framework.host.paths import exists, is_directory
-from ...framework.records import dataclass
+from ...framework.records import record_class
 from .copy import EntryCopy
 from .in_use import server_using
 from .last_write import count_raft_nodes, last_write, latest_mtime
@@ -38,7 +38,7 @@ class OldStore(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class FileSource:
     """A snapshot file, or the data directory of a stopped server."""
 
@@ -75,7 +75,7 @@ class FileSource:
         return self.path.parent if self.path.name == _DATABASE else self.path
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PostgresqlTable:
     """The table of a ``storage "postgresql"``. An empty ``table`` selects the default one."""
 

@@ -8,12 +8,12 @@ from dataclasses import asdict, field, replace
 
 import pytest
 from caveau.auth.sdk import StoredRole
-from caveau.framework.records import dataclass
+from caveau.framework.records import record_class
 from caveau.server.access.requests.request import LogicalRequest
 
 
-def define(dataclass, **options):
-    @dataclass(**options)
+def define(decorator, **options):
+    @decorator(**options)
     class Record:
         name: str
         secret: str = field(default="s", repr=False)
@@ -37,7 +37,7 @@ def assert_same_outcome(ours, theirs, operation) -> None:
     "options", [{}, {"slots": True}, {"frozen": True, "slots": True}, {"frozen": True, "kw_only": True}, {"eq": False}]
 )
 def test_they_behave_like_standard_dataclasses(options):
-    ours, theirs = define(dataclass, **options), define(dataclasses.dataclass, **options)
+    ours, theirs = define(record_class, **options), define(dataclasses.dataclass, **options)
     for operation in (
         lambda cls: repr(cls(name="a", parts=(1,))),
         lambda cls: asdict(replace(cls(name="a"), secret="t")),
@@ -53,7 +53,7 @@ def test_they_behave_like_standard_dataclasses(options):
 
 
 def test_own_methods_stay():
-    @dataclass(frozen=True)
+    @record_class(frozen=True)
     class Own:
         a: int = 0
 
@@ -71,7 +71,7 @@ def test_the_path_of_a_request_cannot_be_reassigned():
         LogicalRequest("id", "read", "secret/mine").path = "secret/yours"
 
 
-@pytest.mark.parametrize("decorator", [dataclasses.dataclass, dataclass, dataclass(frozen=True, slots=True)])
+@pytest.mark.parametrize("decorator", [dataclasses.dataclass, record_class, record_class(frozen=True, slots=True)])
 def test_a_plugin_can_extend_a_public_record_and_assign_its_fields(decorator):
     @decorator
     class Role(StoredRole):

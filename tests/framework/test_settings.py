@@ -9,12 +9,12 @@ import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.framework.params import Field, Params
-from caveau.framework.records import dataclass
+from caveau.framework.records import record_class
 from caveau.framework.settings import Settings
 from caveau.framework.wire import LINE, SECONDS
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     url: Annotated[str, Field("URL of the server.", aliases=("address",))] = "https://example.com"
     groups: Annotated[tuple[str, ...], Field("Who may log in.")] = ()
@@ -70,7 +70,7 @@ def test_invalid_settings_are_rejected():
 
 
 def test_a_sensitive_field_must_be_excluded_from_repr():
-    @dataclass(frozen=True, slots=True)
+    @record_class(frozen=True, slots=True)
     class Careless(Settings):
         password: Annotated[str, Field("Password.", sensitive=True)] = ""
 

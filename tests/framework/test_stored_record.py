@@ -8,17 +8,17 @@ from typing import Annotated, Any
 import pytest
 from caveau.framework import Field, Params
 from caveau.framework.errors import StoredByNewer
-from caveau.framework.records import dataclass
+from caveau.framework.records import record_class
 from caveau.framework.stored_record import from_stored, later_field, to_stored
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role:
     url: str
     size: int = 0
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LaterRole:
     url: str
     size: int = 0

@@ -16,7 +16,7 @@ from typing import Any, ClassVar
 from ....framework import Params
 from ....framework.deprecated import old_members
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
 from ... import accounts
 
@@ -40,7 +40,7 @@ class PluginRolledBack(DatabaseFailed):
     """An external plugin returned an error, and has rolled back its partial work."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Credential:
     """The part of a credential that is sent to the database. One field is set, depending on the credential type."""
 

@@ -14,7 +14,7 @@ import orjson
 from ....framework import Field, Params
 from ....framework.clients.retries import Retries
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles, unusable_file_error
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
@@ -43,7 +43,7 @@ class Settings(Params):
     use_old_xpack: Annotated[bool, Field("If true, use the X-Pack API of Elasticsearch versions before 7.")] = False
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SecurityPaths:
     """The security API paths of one product. ``roles_field`` is the field of a user that lists its roles."""
 

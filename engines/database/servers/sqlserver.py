@@ -13,7 +13,7 @@ from ....framework import Field
 from ....framework.backoff import Backoff
 from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
 from . import NO_CREDENTIAL, Credential, DatabaseFailed
 from .blocking import BlockingServer
@@ -45,7 +45,7 @@ after a deadlock, during throttling, and while a database starts.
 _BACKOFF, _MAX_RETRIES = Backoff(0.15, 20.0, factor=5), 5
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _Statements:
     """The default statements for one kind of user: server logins or contained database users."""
 

@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from urllib.parse import parse_qsl, unquote, urlsplit
 
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.wire import is_port
 
 _FORMAT_ERROR = "connection_url must have the form sqlserver://{{username}}:{{password}}@HOST:1433?database=NAME"
@@ -37,7 +37,7 @@ _UNSUPPORTED_PREFIXES = ("fedauth", "authenticator", "certificate", "clientcertp
 """Prefixes of parameters that change how the server or the user is authenticated."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Address:
     """A parsed connection string. ``server`` and ``options`` go to the driver; ``ignored`` lists unused parameters."""
 

@@ -15,7 +15,7 @@ from ....framework.deprecated import old_keywords, old_members
 from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text, strip_file_text
 from ....framework.formats.jsontext import loads
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from . import NO_CREDENTIAL, Credential
 
 _COMMON = r"""/\*.*?\*/ | '(?:[^']|'')*' | "(?:[^"]|"")*" | \{\{\s*\w+\s*\}\}"""
@@ -23,7 +23,7 @@ _COMMON = r"""/\*.*?\*/ | '(?:[^']|'')*' | "(?:[^"]|"")*" | \{\{\s*\w+\s*\}\}"""
 
 @old_members(name="name_quote")
 @old_keywords(name="name_quote")
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Dialect:
     """The quoting rules of a database.
 

@@ -9,7 +9,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.formats.cidr import check_cidrs
 from ....framework.messages import Advice, Request, Response, Trial
 from ....framework.params import Field, NoParams, Params
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.routes import read, update
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
@@ -26,7 +26,7 @@ NOT_REQUIRED, ALWAYS_REQUIRED = "not-required", "always-required"
 _EAB_POLICIES = (NOT_REQUIRED, "new-account-required", ALWAYS_REQUIRED)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AcmeSettings(Settings):
     enabled: Annotated[bool, Field("Serve ACME clients. This needs a public address, or path in config/cluster.")] = (
         False

@@ -11,7 +11,7 @@ from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field, Params
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.routes import head, read, update
 from ....framework.storage import View
 from ..role_fields import ALLOW_ALL, RoleFields
@@ -55,7 +55,7 @@ class SignedParams(DirectoryParams):
     signature: Annotated[str, Field("Signature of the JWS, in base64url.")] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Directory:
     """An ACME directory (RFC 8555 section 7.1.1). Each account and order belongs to one directory.
 
@@ -77,7 +77,7 @@ class Directory:
         return f"{self.path}directory"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class SignedRequest:
     """An ACME request whose signature has been verified.
 

@@ -14,7 +14,7 @@ from pybase64 import urlsafe_b64decode
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.formats.jsontext import dumps, loads
 from ....framework.formats.web_tokens import Jws, key_from_jwk
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from .problems import BadPublicKey, BadSignatureAlgorithm, Problem, TooLarge, Unauthorized
 
 _ALGORITHMS = {
@@ -33,7 +33,7 @@ _NOT_AN_OBJECT = "malformed request: expected a JSON object"
 Jwk = Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Message:
     """A flattened JWS that has not been verified yet."""
 

@@ -16,7 +16,7 @@ from typing import Any, Self
 
 import orjson
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import from_stored, later_field, to_stored
 
@@ -48,7 +48,7 @@ class Record:
         storage.delete(self.key)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class EabKey(Record):
     """A single-use key for external account binding (RFC 8555 section 7.3.4).
 
@@ -75,7 +75,7 @@ class EabKey(Record):
         }  # fmt: skip
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Account(Record):
     """An ACME account in the directory at the path ``directory``.
 
@@ -105,7 +105,7 @@ class Account(Record):
         self.status, self.seen, self.revoked = REVOKED, now, now
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Order(Record):
     """An ACME order, which is deleted at ``expires`` (seconds since the epoch).
 
@@ -128,7 +128,7 @@ class Order(Record):
         return f"{self.prefix}{self.account}/{self.id}"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Challenge:
     """An ACME challenge. ``validated`` is an RFC 3339 time, and ``error`` is the problem document of the last
     attempt.
@@ -141,7 +141,7 @@ class Challenge:
     error: dict[str, Any] | None = None
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Authorization(Record):
     """An ACME authorization for one identifier. ``attempts`` counts the failed validations."""
 
@@ -173,7 +173,7 @@ class Authorization(Record):
         return f"{self.prefix}{self.account}/{self.id}"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Certificate(Record):
     """Links an issued certificate to the account that ordered it and to the order that replaces it (RFC 9773)."""
 

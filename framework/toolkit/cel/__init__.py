@@ -27,7 +27,7 @@ from ...engine import Context, Engine
 from ...errors import InvalidRequest
 from ...host.optional_packages import extra
 from ...params import Field, Params
-from ...records import dataclass
+from ...records import record_class
 from ...storage import ReadView
 from ...wire import MAP
 
@@ -35,7 +35,7 @@ _MAX_TASK_BYTES = 64 << 10
 """Maximum size of a program and of its inputs, in bytes."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Schema:
     """The types and inputs that programs can use.
 
@@ -50,7 +50,7 @@ class Schema:
     names: Sequence[str]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Message:
     """A message that a program has returned. Fields without a value are missing in ``value``."""
 

@@ -16,7 +16,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 
 from ....framework.clock import Clock
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction
@@ -32,7 +32,7 @@ _PAGE_SIZE = 1000
 _RECENT_SECONDS = 60.0  # bounds the entries that each pass reads while the time is in doubt
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DueEntry:
     """A due entry of the expiry index. ``when`` is in seconds since the epoch, with millisecond precision."""
 

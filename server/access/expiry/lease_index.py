@@ -15,7 +15,7 @@ from dataclasses import field
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import View
 from ....storage.store import Store
 from ....storage.transaction import on_commit
@@ -67,7 +67,7 @@ class LabelCounter:
             self.counts[label] += 1 if present else -1
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class QuotaWatch:
     """Counts the leases of a mount to which a quota applies.
 

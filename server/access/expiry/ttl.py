@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from dataclasses import field
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.toolkit.limits import min_limit
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Lifetime:
     """A granted lifetime in seconds (0: unlimited), with warnings if it was reduced."""
 

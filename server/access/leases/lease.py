@@ -10,7 +10,7 @@ from ....framework import Lease
 from ....framework.backoff import Backoff
 from ....framework.clock import rfc3339
 from ....framework.errors import CorruptEntry
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.stored_record import StoredRecord, later_field
 from ..expiry.ttl import Lifetime, calculate_ttl
 
@@ -23,7 +23,7 @@ EXTERNAL_TIMEOUT_SECONDS = 60.0
 """Timeout for calls of an engine that wait for another system."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LeaseEntry(StoredRecord):
     """A lease. Times are in seconds since the epoch, and lifetimes in seconds; 0 for none."""
 

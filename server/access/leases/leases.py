@@ -20,7 +20,7 @@ from ....framework.clock import Clock
 from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.listing import list_recursive
 from ....framework.problems import Job
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....storage.prefix import PrefixView
 from ....storage.store import MAX_ATTEMPTS as RERUNS
@@ -48,7 +48,7 @@ class Renewal(NamedTuple):
     data: Mapping[str, Any] | None
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class Leases:
     """``_ttls`` returns the default and maximum lease TTL of a mount point. ``changed`` is called after each committed
     change, with the operation (``issue``, ``renew``, ``revoke`` or ``expire``) and the lease ID.

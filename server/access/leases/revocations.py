@@ -20,7 +20,7 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import NamedLocks
 from ....framework.errors import CaveauError, Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from ....framework.metrics import Timing
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import IntactView
 from ....storage.store import MAX_ATTEMPTS as RERUNS
@@ -55,7 +55,7 @@ class RevocationFailed(InvalidRequest):
     """A lease could not be revoked."""
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class Revocations:
     """Revokes the leases of a namespace.
 

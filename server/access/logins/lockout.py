@@ -18,7 +18,7 @@ import orjson
 
 from ....framework.clock import Clock, Moment
 from ....framework.errors import PermissionDenied, StoreError, Unavailable
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store
@@ -33,7 +33,7 @@ _MAX_KNOWN_NAMES, _MAX_UNKNOWN_NAMES = 100_000, 10_000
 _MAX_NAME_BYTES = 256  # bytes; longer names are hashed
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class LockoutSite:
     """An open namespace, with the mounts whose settings apply to its lockouts."""
 
@@ -42,7 +42,7 @@ class LockoutSite:
     router: Router
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Failures:
     """Consecutive failed logins for a name. ``key`` is the storage key of the lockout, if there is one."""
 

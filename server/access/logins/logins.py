@@ -13,7 +13,7 @@ from ....framework.accounts import AssignsPolicies
 from ....framework.clock import Clock
 from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
 from ....framework.metrics import Counter, Metrics
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.toolkit.limits import min_limit
 from ....storage.prefix import PrefixView
 from ..expiry.ttl import Lifetime, calculate_ttl
@@ -32,7 +32,7 @@ _TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400
 _TTL_BUCKET_LIMITS, _TTL_BUCKET_NAMES = tuple(_TTL_BUCKETS), tuple(_TTL_BUCKETS.values())
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class Logins:
     """Issues and renews the tokens of one namespace, and counts its failed logins."""
 

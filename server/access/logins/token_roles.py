@@ -11,7 +11,7 @@ from ....framework import Engine, Field, NoParams, Params, Response, delete, lis
 from ....framework.errors import InvalidRequest, existing
 from ....framework.formats.cidr import check_cidrs, format_cidrs
 from ....framework.formats.globs import matches as fits
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.toolkit.folder import Folder
 from ....framework.wire import COMMA_STRINGS, LIMITS, SECONDS
@@ -27,7 +27,7 @@ class RoleName(Params):
     role_name: Annotated[str, Field("Name of the token role.")]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     """A stored token role, with lifetimes in seconds. ``old_names`` are the settings that were set by their deprecated
     names."""

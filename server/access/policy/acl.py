@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....framework.formats.globs import matches
 from ....framework.params import Params
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.routes import Route
 from ...mounts.path_names import PathName
 from .merged_rule import Decision, MergedRule, intern_merged_rule
@@ -30,7 +30,7 @@ _CAPABILITY_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update"
                         "subscribe", "deny")  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class BlockedRule:
     """A rule that is blocked because one of its template values contains ``char``. ``path`` is the rendered path."""
 

@@ -15,14 +15,14 @@ import orjson
 
 from ....framework.errors import MultipleErrors, NotFound
 from ....framework.formats.hcl import Block, HclError, parse
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 
 MIN_LENGTH, MAX_LENGTH = 4, 100
 _MAX_CHARSET = 4096
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Charset:
     """At least ``minimum`` characters of a password are from ``characters``."""
 
@@ -30,7 +30,7 @@ class Charset:
     minimum: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PasswordPolicy:
     length: int
     rules: tuple[Charset, ...]

@@ -14,14 +14,14 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 T = TypeVar("T")
 _Rank = tuple[int, bool, int, int, bytes]
 _Ranked = tuple[_Rank, T]
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Segment(Generic[T]):
     """A node in the tree of rules with ``+``, with the possible next segments."""
 

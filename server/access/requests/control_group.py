@@ -16,7 +16,7 @@ from ....framework import Response, View
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ....framework.formats import jsontext
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, from_stored, tuples
 from ...mounts.layout import Namespace, token_cubbyhole_prefix
@@ -42,7 +42,7 @@ class NeedsApproval(Exception):
         self.ttl = ttl
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Approval:
     """One entity's approval, for the factors named in ``factors``. ``time`` is in seconds since the epoch."""
 
@@ -56,7 +56,7 @@ class Approval:
         return factor.name in self.factors and (not factor.ttl or now < self.time + factor.ttl)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PendingRequest(StoredRecord):
     """A request that is waiting for approval.
 
@@ -90,7 +90,7 @@ class PendingRequest(StoredRecord):
         return from_stored(cls, values)
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class ControlGroups:
     """Holds and releases requests. ``_profile`` finds an entity by the ID of its namespace and its own."""
 

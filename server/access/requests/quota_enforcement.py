@@ -12,7 +12,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from ....framework import Request
 from ....framework.clock import Clock
 from ....framework.errors import CaveauError, MultipleErrors, RateLimited
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.prefix import PrefixView
 from ....storage.store import Store
 from ...mounts.canonical import ResolvedPath
@@ -26,7 +26,7 @@ from .quotas import LeaseCount, Quotas, RateLimit
 from .request import CoreRequest, LogicalRequest
 
 
-@dataclass(eq=False)
+@record_class(eq=False)
 class QuotaEnforcer:
     _namespace: Namespace
     _quotas: Callable[[], Quotas]

@@ -17,7 +17,7 @@ from typing import Annotated, ClassVar, Final, Generic, TypeVar
 
 from ....framework import Field, View
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, later_field
@@ -37,7 +37,7 @@ GROUPS: Final = ("ip", "none", "entity_then_ip", "entity_then_none")
 _MAX_CLIENTS = 32_768  # maximum number of tracked clients per quota
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Quota(Settings):
     """The scope of a quota. ``namespace`` is its path (``""`` for root), ``mount`` is a mount point in it, and
     ``suffix`` a path below the mount, which can end in ``*``."""
@@ -72,7 +72,7 @@ class Quota(Settings):
         return respell(self.suffix.removesuffix("*"), path, names, is_prefix=bool(glob)) + glob
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class RateLimit(Quota):
     kind = "rate-limit"
     rate: Annotated[float, Field("Allowed requests per interval.", NUMBER)] = 0.0
@@ -101,7 +101,7 @@ class RateLimit(Quota):
             )
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class LeaseCount(Quota):
     kind = "lease-count"
     max_leases: Annotated[int, Field("Maximum number of leases and tokens.")] = 0
@@ -120,7 +120,7 @@ KINDS: Final[Mapping[str, type[Quota]]] = {quota_class.kind: quota_class for quo
 Q = TypeVar("Q", bound=Quota)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class QuotaConfig(StoredRecord):
     exempt_paths: tuple[str, ...] = DEFAULT_EXEMPT_PATHS
     audit_logging: bool = False  # whether requests that exceed a rate limit are audited
@@ -225,14 +225,14 @@ class QuotaIndex(Generic[Q]):
         return None
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _Window:
     ends: float  # seconds since the epoch
     left: int  # remaining requests
     blocked_until: float = 0.0
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RateLimitResult:
     """The result of a rate limit check. ``reset`` is the number of seconds until more requests are allowed."""
 

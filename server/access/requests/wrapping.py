@@ -19,7 +19,7 @@ from ....framework.clock import Clock
 from ....framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ....framework.formats import jsontext
 from ....framework.messages import WrapInfo
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import from_stored, later_field, stored_fields
 from ....storage.store import Store
@@ -45,7 +45,7 @@ _INVALID_TOKEN = MultipleErrors("permission denied", "invalid token").args[0]
 """Vault's agent and proxy look for these words, and then log in again."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class WrappedResponse:
     """A stored response as JSON text, with its metadata. Times are in seconds.
 

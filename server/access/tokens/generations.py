@@ -20,7 +20,7 @@ from typing import Final, Self
 import orjson
 
 from ....framework.memo import Memo
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import ROOT, Namespace
@@ -37,7 +37,7 @@ ALL_MOUNTS: Final[Mapping[str, str]] = {"": ""}
 """Stands for all auth mounts where their points are given by accessor."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Cutoff:
     """Revokes the sessions from paths under ``point`` that were issued before the generation ``number``.
 
@@ -66,7 +66,7 @@ class Cutoff:
         return issued < self.number and hash_ not in self.spared and is_selected
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Generation(StoredRecord):
     """The revocations of an entity: at most one each for all of its sessions, a path of an auth mount and a login."""
 

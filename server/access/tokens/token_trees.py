@@ -19,7 +19,7 @@ from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import Sealed
 from ....framework.metrics import Timing
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import MAX_ATTEMPTS, Store, Transaction
@@ -39,7 +39,7 @@ _ORPHAN_MARKER = b"spare"
 _RETRY_SECONDS = 5.0
 
 
-@dataclass(slots=True, eq=False)
+@record_class(slots=True, eq=False)
 class _Tree:
     """An unfinished revocation. ``remaining`` is its part of the frontier. With ``orphan_children``, children are
     kept.

@@ -8,7 +8,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from ....framework.clock import parse_rfc3339
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...access.policy.paths import PathRules, has_wild_segment
 
 _PERMISSION_DENIED = "permission denied"
@@ -136,7 +136,7 @@ def _has_data(request: Mapping[str, Any], response: Mapping[str, Any]) -> bool:
     return data.get("data", True) is not None or "metadata" not in data  # otherwise the version is deleted
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Reader:
     """The reads of one client from one address. ``last`` is the latest read, and ``first`` the time of the first."""
 

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.stored_record import StoredRecord
 
 CONFIG_KEY: Final = "core/client-counting"
 CHOICES: Final = ("default", "enable", "disable")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ClientCounting(StoredRecord):
     """The stored settings of client counting.
 

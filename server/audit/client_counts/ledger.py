@@ -15,7 +15,7 @@ from datetime import UTC, datetime
 from typing import Final, Literal, NamedTuple
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord
 from ....storage.prefix_deletion import DELETE_BATCH_SIZE
@@ -53,7 +53,7 @@ class Group(NamedTuple):
     previous_month: Month
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _ClientRecord(StoredRecord):
     """A stored client. ``months`` maps each active month to the accessor, token time and time of its first request."""
 
@@ -63,7 +63,7 @@ class _ClientRecord(StoredRecord):
     months: Mapping[Month, tuple[str, float, float]] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _Counts(StoredRecord):
     """The counts of a month, each with the fields of its ``Group``."""
 

@@ -14,7 +14,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.event_types import event_types_warning
 from ....framework.formats.base64text import decode_unpadded
 from ....framework.messages import NOTHING
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
@@ -27,7 +27,7 @@ _MIN_SECRET_BYTES, _MAX_SECRET_BYTES, _NEW_SECRET_BYTES = 24, 64, 32  # bytes of
 _MAX_EVENT_TYPES = 100
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Webhook(Settings):
     """A stored webhook.
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from dataclasses import replace
 from typing import Final
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...access.policy import Policy
 from ...access.policy.kv_grants import EDITOR, LEVELS, V2_ENDPOINTS, WRITER, KvGrant, endpoints_of, is_folder
 from ...access.policy.paths import has_wild_segment
@@ -40,7 +40,7 @@ GENERATED_OPERATIONS: Final = {
 """What a generated editor policy allows on a secret, by endpoint. An editor grant allows more."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class GeneratedPolicy:
     """The grant that a generated policy was meant to express. ``flags`` lists the ways in which its effect differs."""
 

@@ -16,7 +16,7 @@ from typing import Final
 
 from ....framework.errors import InvalidRequest, PermissionDenied
 from ....framework.messages import NOTHING
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ..mfa_records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings
@@ -30,7 +30,7 @@ ADD_PATH: Final = "identity/mfa/method/totp/admin-generate"
 REMOVE_PATH: Final = "identity/mfa/method/totp/admin-destroy"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Change:
     """The IDs of the MFA methods for which an entity gains and loses factors. Passkeys have ``PASSKEY_METHOD_ID``."""
 
@@ -101,7 +101,7 @@ def missing_permission(req: CoreRequest, change: Change) -> str:
     return ""
 
 
-@dataclass
+@record_class
 class Enrollments:
     """Decides whether users may set up their first second factor."""
 

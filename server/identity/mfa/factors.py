@@ -7,7 +7,7 @@ from dataclasses import field, replace
 from typing import Any
 
 from ....framework.clock import Clock, Moment, is_from_future
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ..mfa_records import DuoSettings, Method, MfaStore, OktaSettings, PingIdSettings, Secret, TotpSettings
 from ..records import Profile
@@ -23,7 +23,7 @@ _MAX_CODE_LENGTH = 64
 _PRUNE_THRESHOLD = 1000  # above this number of tracked users, expired entries are removed
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Proof:
     """A correct code for ``secret``: the TOTP code of the time period ``counter``, or a recovery code. With
     ``enrolls``, the secret was created during this login and is not stored yet."""
@@ -103,7 +103,7 @@ class FactorState:
         self.attempts[key] = count + 1, now, period
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class CredentialVerifier:
     """Verifies the MFA credentials that were supplied for one login.
 

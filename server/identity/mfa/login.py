@@ -15,7 +15,7 @@ from typing import Any
 from ....framework import Auth, Response
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....storage.store import Store, Transaction
 from ...access.logins.logins import Logins
@@ -47,7 +47,7 @@ _WARNING = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PendingLogin:
     """A login that has passed its first factor and awaits MFA validation.
 
@@ -85,7 +85,7 @@ class MfaState:
         self.factors = FactorState(clock)
 
 
-@dataclass
+@record_class
 class LoginMfa:
     _router: Router
     _store: Store

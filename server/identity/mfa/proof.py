@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 from ....framework import Field, NoParams, Params
 from ....framework.clock import Clock
 from ....framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.wire import MAP
 from ...access.logins.logins import Logins
 from ...access.requests.request import CoreRequest
@@ -55,7 +55,7 @@ class ProofParams(FactorProof):
     )] = ""  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class User:
     """The user behind a direct login through ``mount``. ``account`` is set if that is userpass."""
 
@@ -75,7 +75,7 @@ class User:
         return f"register {req.caller.key} {binding} {requirements}"
 
 
-@dataclass
+@record_class
 class Proofs:
     _router: Router
     _identity: IdentityStore

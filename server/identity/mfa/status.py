@@ -6,7 +6,7 @@ import re
 from typing import Any
 
 from ....framework import Response
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.totp import Totp, show_key
 from ...access.policy.templating import render
 from ...access.requests.request import CoreRequest
@@ -30,7 +30,7 @@ _GENERATED_NAME = re.compile(r"entity_[0-9a-f]{8}.*")
 _MAX_ACCOUNT_NAME_LENGTH = 64
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Authenticator:
     """A TOTP method, and a user's key for it, if there is one."""
 
@@ -48,7 +48,7 @@ class Authenticator:
         return totp, response
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class TwoFactorStatus:
     """A user's 2FA status.
 
@@ -116,7 +116,7 @@ class TwoFactorStatus:
         }
 
 
-@dataclass
+@record_class
 class TwoFactor:
     _identity: IdentityStore
     _mfa: MfaEnforcer

@@ -12,7 +12,7 @@ from typing import Annotated, Any, Self
 import orjson
 
 from ....framework import Field
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import from_stored, later_field, tuples
@@ -25,7 +25,7 @@ DAY = 86400
 ANY = "*"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Key(Settings):
     """A named key, with the signing pair, the next pair (already published), and retired public keys."""
 
@@ -61,7 +61,7 @@ class Key(Settings):
         return ANY in self.allowed_client_ids or client_id in self.allowed_client_ids
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Role(Settings):
     key: Annotated[str, Field("Name of the key that signs the tokens.")] = ""
     client_id: Annotated[str, Field("Audience of the tokens. Defaults to a random ID.")] = ""
@@ -69,14 +69,14 @@ class Role(Settings):
     ttl: Annotated[int, Field("How long a token is valid.", SECONDS)] = DAY
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Config(Settings):
     issuer: Annotated[str, Field(
         "Scheme, host and optional port of the issuer in identity tokens; by default the server's own address.",
     )] = ""  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Assignment(Settings):
     """The entities and groups that may log in to a client."""
 
@@ -84,13 +84,13 @@ class Assignment(Settings):
     group_ids: Annotated[tuple[str, ...], Field("IDs of the assigned groups.")] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Scope(Settings):
     template: Annotated[str, Field("The claims, as a JSON template, optionally in base64.")] = ""
     description: Annotated[str, Field("Description of the scope.")] = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Client(Settings):
     """An application that authenticates its users with this server."""
 
@@ -150,7 +150,7 @@ class Client(Settings):
         return (client_id, instance) == (self.client_id, self.instance)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Provider(Settings):
     issuer: Annotated[str, Field(
         "Scheme, host and optional port at which clients reach this server. Defaults to the server's "
@@ -165,7 +165,7 @@ class Provider(Settings):
         return ANY in self.allowed_client_ids or client_id in self.allowed_client_ids
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Code(Settings):
     """An issued authorization code, without the code itself. ``auth_time`` is 0 if the claim is omitted."""
 

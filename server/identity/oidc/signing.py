@@ -14,13 +14,13 @@ from typing import Any, Final
 from ....framework.formats import jsontext
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.formats.web_tokens import Jws, key_from_jwk
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA")
 _RSA_BITS = 2048
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class KeyPair:
     """A key pair: the private key as PKCS #8 in PEM, and the public key as the published JWK."""
 

@@ -16,7 +16,7 @@ import orjson
 
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.routing import Routing
@@ -47,7 +47,7 @@ class PasskeyRejected(InvalidRequest):
     """A browser's response is malformed or was not accepted. Only a caller who is known may see the reason."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Assertion:
     """A parsed, but not yet verified, response of ``navigator.credentials.get``."""
 
@@ -61,7 +61,7 @@ class Assertion:
         return handle.decode() if len(handle) <= 64 and handle.replace(b"-", b"").isalnum() else ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Verified:
     """A passkey whose response is correct. ``user_verified``: the authenticator checked a PIN or biometrics."""
 
@@ -69,7 +69,7 @@ class Verified:
     user_verified: bool
 
 
-@dataclass
+@record_class
 class Ceremonies:
     _routing: Routing
     _identity: IdentityStore

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, TypeAlias
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 Data: TypeAlias = dict[str, Any]
 
@@ -15,7 +15,7 @@ class ConfigFilesError(ValueError):
     """The configuration files are invalid. The message names the file and the line, and explains what to change."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Entry:
     """A declared object. ``fields`` may contain references (see ``references``). ``origin`` is its file and line."""
 
@@ -24,7 +24,7 @@ class Entry:
     origin: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DeclaredConfig:
     """The combined content of all configuration files."""
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 from ....framework import Context
 from ....framework.clock import system_time
 from ....framework.errors import CaveauError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...access.policy import ACL, Decision, Policy, builtin, parse_policy
 from ...access.policy.kv_grants import KvGrant, with_grants
 from ...access.policy.merged_rule import OPERATIONS
@@ -135,7 +135,7 @@ _AUTH_ROLE_PATH: Final = re.compile(r"(auth/.+)/(users|roles?|groups|certs|map/\
 _GROUP_PREFIX: Final = "identity/group/name/"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Subject:
     """The policies and the identity that a permission test is evaluated for."""
 

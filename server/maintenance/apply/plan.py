@@ -9,7 +9,7 @@ from dataclasses import field
 from graphlib import CycleError, TopologicalSorter
 from typing import Any, Final, Literal
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.routes import Loss
 from .api import MAX_CONCURRENT_REQUESTS, Api, ApiError
 from .entry import ConfigFilesError, Data, DeclaredConfig, Entry
@@ -24,7 +24,7 @@ from .tree import EXTERNAL_LINK_MESSAGE
 Action = Literal["create", "update", "delete"]
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Change:
     """A planned creation, update or deletion of one object."""
 
@@ -45,7 +45,7 @@ class Change:
         return summary | {"loses": self.loses} if self.action == "delete" else summary
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Problem:
     """Why an object cannot be read or written."""
 
@@ -57,7 +57,7 @@ class Problem:
         return f"{self.name} ({self.origin}): {self.reason}" if self.origin else f"{self.name}: {self.reason}"
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Plan:
     """The changes to make, the objects that could not be compared, and the number of unchanged objects."""
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any, Literal
 
 from ....framework.clock import optional_rfc3339, rfc3339
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 State = Literal["waiting", "same", "different", "failing"]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DeferredDeletion:
     """An undeclared object whose deletion is deferred, either for a ``reason`` or ``until`` a time."""
 
@@ -25,7 +25,7 @@ class DeferredDeletion:
         return f"{self.name}: {self.reason or f'it will be deleted after {rfc3339(int(self.until))}'}"
 
 
-@dataclass(slots=True, kw_only=True)
+@record_class(slots=True, kw_only=True)
 class WatchStatus:
     """The result of the latest comparison with a watched directory. Times are in seconds since the epoch, or 0."""
 

@@ -8,7 +8,7 @@ from dataclasses import field
 from pathlib import Path
 
 from ....framework.errors import InvalidRequest, StorageDamaged, StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.barrier import WrongRootKey
 from ....storage.repair.check import check_files
 from ....storage.repair.location import Location
@@ -23,7 +23,7 @@ Progress = Callable[[int, int], object]
 """Called in another thread with the number of entries checked so far, and the total."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Verification:
     """The result of a verification. Each problem has a ``kind``, a ``subject``, a ``name`` and a ``detail``."""
 

@@ -19,7 +19,7 @@ from ....framework import Context, Engine
 from ....framework.clock import SystemClock
 from ....framework.errors import InvalidRequest, NotFound
 from ....framework.messages import NOTHING
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
 from ....storage.barrier import Barrier
@@ -39,7 +39,7 @@ from ...seal.unseal import Hooks, SealCore
 _AREA_PREFIX = re.compile(r"namespaces/[^/]+/(?:(?:logical|auth|sys)/)?[^/]+/|[^/]+/")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AreaSize:
     """The number of entries in a part of the store, and the size of their ciphertexts in bytes."""
 
@@ -47,7 +47,7 @@ class AreaSize:
     size: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AreaChanges:
     """The number of entries in an area that are only in the newer snapshot, only in the older one, or changed."""
 
@@ -221,7 +221,7 @@ class SnapshotReader:
         return _KvMount(mount_namespace.path + entry.point, version, mount, Store(self.state, self._barrier))
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class _KvMount:
     """A KV mount in a snapshot. ``path`` includes its namespace."""
 

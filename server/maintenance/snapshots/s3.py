@@ -22,7 +22,7 @@ from ....framework.clients.http_client import HttpClient, TransportError, read_b
 from ....framework.clients.retries import AwsRetries
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.wire import LINE
 
 if TYPE_CHECKING:
@@ -44,7 +44,7 @@ class _AccessDenied(StoreError):
     """The credentials do not permit the operation."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Bucket:
     name: str
     key_prefix: str  # key prefix of the snapshots; ends in a slash or is empty

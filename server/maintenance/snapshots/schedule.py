@@ -21,7 +21,7 @@ from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, InvalidRequest, StoreError, existing
 from ....framework.metrics import Metrics, Value, value
 from ....framework.problems import Job
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import View
 from ....framework.stored_record import StoredRecord
 from ....framework.toolkit.intact_reads import get_intact
@@ -44,7 +44,7 @@ _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be ch
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Schedule(StoredRecord):
     name: str
     interval: int  # seconds
@@ -66,7 +66,7 @@ class Schedule(StoredRecord):
             return False
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Status(StoredRecord):
     """Times are in seconds since the epoch, and 0 means never. ``good`` is the end of the last successful snapshot."""
 

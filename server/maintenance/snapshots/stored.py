@@ -17,14 +17,14 @@ from typing import IO, Final
 from ....framework.clock import Clock
 from ....framework.errors import NotFound, StoreError
 from ....framework.host.files import describe_os_error
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from .schedule import Schedule
 from .target import INCOMPLETE_SUFFIX, LocalDirectory, file_name_pattern
 
 _CHUNK_BYTES: Final = 1 << 20
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StoredSnapshot:
     """What the name of a snapshot file says about it. ``time`` is in seconds since the epoch."""
 

@@ -16,7 +16,7 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.host.files import describe_os_error, sync_path
 from ....framework.host.paths import list_directory
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 if TYPE_CHECKING:
     from .s3 import Bucket
@@ -48,7 +48,7 @@ def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
     return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete)?\.snap")
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LocalDirectory:
     path: Path
     max_bytes: int = 0  # total size of the snapshots with the same prefix; 0 for no limit

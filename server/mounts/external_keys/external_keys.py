@@ -19,7 +19,7 @@ import orjson
 from ....framework.concurrency.offload import run_external
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.external_keys import ExternalKey
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import from_stored, to_stored
 from .plugin import Host, KeySource, Settings, load
@@ -32,7 +32,7 @@ _PLUGIN_CACHE_SIZE = 64
 _SLOW_FAILURE_SECONDS = 1.0
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StoredKey:
     settings: Settings
     mounts: Sequence[str] = field(default_factory=tuple)  # paths of the mounts that may use the key

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from ....framework.errors import InvalidRequest
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.vault_data import (
     EntryCopy,
     OldBarrier,
@@ -34,7 +34,7 @@ _SHARE_LIST_FIELDS = ("unseal_keys_b64", "keys_base64", "unseal_keys_hex", "keys
 _SHARE_LINE = re.compile(r"(?:(?:unseal )?key(?: share)? \d+: *)?([\w+/=-]+)", re.IGNORECASE | re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DecryptedServer:
     """The old server's decrypted barrier, and the key that operators hold shares of (None if there are no shares)."""
 

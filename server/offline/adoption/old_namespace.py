@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from ....framework.adoption import skip_on_error
 from ....framework.formats.protobuf import Message
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.store import Transaction
 from ...namespaces.tenant import Tenant
 from .old_server import OldMountData, OldServer
@@ -18,7 +18,7 @@ from .report import Report
 M = TypeVar("M", bound=Message)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class OldNamespace:
     """An old namespace and its migration target.
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.vault_data import EntryCopy, OldBarrier
 from ...mounts.old_entry import OldEntry
 
@@ -20,7 +20,7 @@ _IGNORED_AREAS = {
 """Storage areas that Caveau does not need, and therefore does not report as unread."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class OldMountData(OldEntry):
     """The data of an old mount, as it is passed to ``Engine.adopt``. See ``framework/adoption.py``."""
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from ....framework.clock import rfc3339
 from ....framework.errors import StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 ProgressCallback = Callable[[str, int], None]
 """Called with the name of the current step and the number of entries that it has processed so far."""
@@ -15,7 +15,7 @@ ProgressCallback = Callable[[str, int], None]
 _MAX_LISTED_MISSING = 10  # missing objects listed in an error message
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MigrationWarning:
     """A warning about an object that was not migrated, or only partly. ``path`` is its API path."""
 
@@ -23,7 +23,7 @@ class MigrationWarning:
     reason: str
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Count:
     """How many objects of a kind the old server has, and how many of them were written."""
 

@@ -7,13 +7,13 @@ from dataclasses import field
 from typing import Any
 
 from ....framework.clock import rfc3339, system_time
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 OK, WARNING, ERROR, SKIPPED = "ok", "warn", "error", "skipped"
 _SEVERITY_ORDER = (SKIPPED, OK, WARNING, ERROR)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Check:
     """The result of a check and its sub-checks. ``advice`` tells the operator what to do.
 

@@ -9,7 +9,7 @@ from typing import Any
 import orjson
 
 from ....framework.errors import CaveauError, InvalidRequest, StorageDamaged, StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage import shamir
 from ....storage.barrier import KEYRING, ROOT, Barrier, WrongRootKey
@@ -36,7 +36,7 @@ class KeysDoNotFit(InvalidRequest):
     """Either the unseal keys or the seal are wrong, or every copy of the keyring is damaged."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class Credentials:
     """The configured auto-unseal seals, and a function that returns the unseal keys when given the threshold. It
     returns none if the operator has not provided them. ``read_recovery_shares`` does the same for the recovery keys,

@@ -5,7 +5,7 @@ from __future__ import annotations
 import uuid
 from itertools import islice
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.raft.interface import Server
 from ....storage.repair.location import Location
 from ....storage.repair.salvage import Salvage
@@ -15,7 +15,7 @@ from ...cluster.settings import NODE_ID_FILE_NAME, NODE_ID_PATTERN
 _DEFAULT_ADDRESS = "127.0.0.1:8201"
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ConfiguredNode:
     """The ``node_id`` and the cluster address in the configuration. Each may be empty."""
 

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import field
 from pathlib import Path
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.repair import RepairResult as RepairResult
 from ....storage.repair.salvage import KeyRange
 from ...mounts.entry_names import EntryNames
@@ -24,7 +24,7 @@ _CONSENT_HEADING = (
 )
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Outcome:
     """The result of a repair. ``results`` is by storage key."""
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from ....framework.errors import InvalidRequest, StorageDamaged
 from ....framework.host.files import write_private
 from ....framework.host.paths import list_directory
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....storage.raft import quarantine
 from ....storage.raft.interface import Configuration, Server
 from ....storage.raft.log.log_end import LOG_END_FILE_NAME
@@ -54,7 +54,7 @@ class Declined(InvalidRequest):
     """The repair needs keys or the owner's consent, or its result would be worse than restoring the snapshot."""
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@record_class(frozen=True, slots=True, kw_only=True)
 class Request:
     """The functions are called before anything is changed, starting with ``show_report``.
 

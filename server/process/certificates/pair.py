@@ -14,7 +14,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from ....framework.clock import system_datetime
 from ....framework.host.files import write_private
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ...config import ConfigError, ListenerConfig
 
@@ -25,7 +25,7 @@ _MAX_COMMON_NAME_LENGTH = 64
 _YEAR = datetime.timedelta(days=365)
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class CertificatePair:
     pem: bytes
 

@@ -10,7 +10,7 @@ from collections.abc import Collection
 from dataclasses import field
 from typing import Final, NamedTuple
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 
 SEALED: Final = "sealed"
 EXITED: Final = "exited"
@@ -23,7 +23,7 @@ _DAY_SECONDS: Final = 86400.0
 _RETRY_SECONDS: Final = 60.0, 3600.0  # initial and maximum backoff
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Episode:
     """One occurrence of a kind of problem, which continues across short interruptions. Times are Unix times, or 0."""
 
@@ -43,7 +43,7 @@ class Notice(NamedTuple):
     is_reminder: bool = False
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class History:
     """What the owner has been told. It changes only when a problem appears or disappears, or a message is sent."""
 

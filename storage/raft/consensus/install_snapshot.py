@@ -19,7 +19,7 @@ from functools import partial
 from math import inf
 
 from ....framework.errors import StorageDamaged, StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..log import commands
 from ..log.raft_log import RaftLog
 from ..state_machine.base import SnapshotSink, SnapshotSource, StateMachine
@@ -40,7 +40,7 @@ _MAX_RETAINED_LOG_BYTES = 128 << 20
 follower will need another snapshot."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _OutgoingSnapshot:
     """The leader's state of a transfer to one follower."""
 
@@ -207,7 +207,7 @@ class SnapshotSender:
         self._tasks.run_copy(source.close, lambda _: None)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _IncomingSnapshot:
     """A follower's state of a transfer."""
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import field, replace
 from typing import Any
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..log.raft_log import RaftLog
 from ..transport.messages import AppendEntriesResponse, Message
 from . import reasons
@@ -15,7 +15,7 @@ BackgroundRunner = Callable[[Callable[[], Any], Callable[[Any], None]], None]
 """Runs a task on a thread, and passes its result to a callback at the start of a later cycle."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class DiskTasks:
     """The ways to run a function that blocks on the disk."""
 

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 
 from ....framework.errors import OutcomeUnknown
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import Batch
 from ..interface import CommitTrace, Configuration, FollowerTrace, MembershipRefused, NotLeader
 from ..log import commands
@@ -19,7 +19,7 @@ from .replication import Replication
 _MAX_COMMIT_TRACES = 512
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Proposal:
     """A command or a configuration change, with the timings of its commit."""
 

@@ -19,7 +19,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..interface import Configuration, Listener, MembershipRefused, Role, Server
 from ..log import commands
 from ..log.raft_log import RaftLog
@@ -41,7 +41,7 @@ from .replication import Replication
 from .timeouts import Timeouts
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AppendEntriesDelayed:
     """A local message: ``request`` has arrived, but has to wait for a slow disk before it can be passed to ``step``."""
 

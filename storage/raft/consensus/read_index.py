@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..log.raft_log import RaftLog
 from ..transport.messages import ReadIndex, ReadIndexResponse
 from .election import Election
@@ -21,7 +21,7 @@ ReadCallback = Callable[[int | None], None]
 """Called with the index, or with None if the request has failed and can be retried."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class _PendingRead:
     """A read on the leader that waits for a round of heartbeats, or for its index to be applied."""
 

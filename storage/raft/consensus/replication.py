@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import TypeVar
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..interface import FollowerTrace, Role
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
@@ -41,7 +41,7 @@ _COMMIT_BROADCAST_DELAY_SECONDS = 0.002
 leader needs no separate message."""
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Progress:
     """What the leader knows about one follower or learner. Times are on the leader's clock."""
 

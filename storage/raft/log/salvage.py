@@ -13,7 +13,7 @@ from mmap import mmap
 from typing import NamedTuple
 from zlib import crc32
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...bit_flips import flip_bit
 from .segment import (
     RECORD_HEADER_BYTES,
@@ -40,7 +40,7 @@ class SegmentData(NamedTuple):
     unreadable: list[range]
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class LogDamage:
     """A problem in the segment file ``name``. ``corrected``: nothing is lost."""
 
@@ -49,7 +49,7 @@ class LogDamage:
     corrected: bool = False
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class SalvagedLog:
     """The readable contents of a log. ``entries`` is ordered by index, and may have gaps."""
 

@@ -17,7 +17,7 @@ from time import perf_counter
 from typing import NamedTuple
 
 from ....framework.errors import StorageDamaged, StoreError
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from .disk import Disk, File
 from .segment import (
     RECORD_HEADER_BYTES,
@@ -57,7 +57,7 @@ class Entry(NamedTuple):
     term: int
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Recovered:
     """The contents of the WAL at startup."""
 
@@ -67,7 +67,7 @@ class Recovered:
     torn: bool = False  # the last write had been interrupted, and its incomplete records were removed
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class FlushTimings:
     """The durations of the two phases of a flush."""
 

@@ -7,7 +7,7 @@ from dataclasses import field
 from types import MappingProxyType
 from typing import Protocol
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ....framework.storage import Batch
 from ..interface import Configuration
 from ..log import commands
@@ -19,7 +19,7 @@ INITIAL_INDEX = 1
 _RESTORE_KINDS = (EntryKind.STAGE, EntryKind.RESTORE, EntryKind.DROP)
 
 
-@dataclass(slots=True)
+@record_class(slots=True)
 class Update:
     """The combined effect of consecutive entries up to ``index``, which is applied atomically."""
 

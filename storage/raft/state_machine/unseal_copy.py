@@ -21,7 +21,7 @@ import msgpack
 
 from ....framework.host.files import sync_path, write_private
 from ....framework.host.paths import list_directory
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ...digest import undoing_damage
 from ...schema import FORMAT
 from ...seal_keys import KEYRING, STORED_ROOT
@@ -37,7 +37,7 @@ _ROOT_KEY_ENTRIES = (KEYRING, STORED_ROOT)
 """One commit replaces both whenever the root key changes, as it does with each new unseal key or seal."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class UnsealCopy:
     """``state_format`` is the format of the state file from which the copy was taken."""
 

@@ -5,13 +5,13 @@ No message names its sender, because the transport authenticates it. ``codec`` m
 
 from __future__ import annotations
 
-from ....framework.records import dataclass
+from ....framework.records import record_class
 from ..log.wal import Entry
 
 # Leader election
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RequestVote:
     """A candidate's request for a vote in ``term`` (§5.2)."""
 
@@ -22,14 +22,14 @@ class RequestVote:
     """The leader has sent TimeoutNow to the candidate, so the receiver may vote despite the leader's lease."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RequestVoteResponse:
     """A granted vote. A node that withholds its vote sends nothing, or a StaleTermResponse."""
 
     term: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PreVote:
     """Asks whether the receiver would vote for the sender in ``term``, which the sender has not entered yet
     (dissertation §9.6). It changes neither node's term."""
@@ -39,7 +39,7 @@ class PreVote:
     last_log_term: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class PreVoteResponse:
     """The response to a PreVote. ``term`` is copied from the request."""
 
@@ -47,14 +47,14 @@ class PreVoteResponse:
     granted: bool
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class StaleTermResponse:
     """Rejects any request from an earlier term, and carries the responder's current term (§5.1)."""
 
     term: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class TimeoutNow:
     """Tells the target of a leadership transfer to start an election immediately (dissertation §3.10)."""
 
@@ -64,7 +64,7 @@ class TimeoutNow:
 # Log replication
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AppendEntries:
     """The leader's request to append ``entries`` after ``prev_log_index`` (§5.3). Without entries, a heartbeat."""
 
@@ -83,7 +83,7 @@ class AppendEntries:
     """The minimum election timeout, which the leader derives from the round trips."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class AppendEntriesResponse:
     """A follower's response to AppendEntries."""
 
@@ -99,7 +99,7 @@ class AppendEntriesResponse:
     """The duration of the follower's last fsync."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class MatchIndexCheck:
     """Reminds a follower that it has acknowledged the log up to ``match_index``, so that it can detect lost entries."""
 
@@ -110,7 +110,7 @@ class MatchIndexCheck:
 # Snapshots
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class InstallSnapshot:
     """One chunk of a snapshot of ``size`` bytes, for a follower that needs compacted entries (§7)."""
 
@@ -128,7 +128,7 @@ class InstallSnapshot:
     """The hash of the whole snapshot. Empty except in the last chunk."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class InstallSnapshotResponse:
     """Requests the chunk at ``next_offset``. If that is the snapshot's size, the follower needs no more of it."""
 
@@ -140,14 +140,14 @@ class InstallSnapshotResponse:
 # Reads and membership
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ReadIndex:
     """A follower's request for the index that it must apply before a linearizable read (dissertation §6.4)."""
 
     request_id: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class ReadIndexResponse:
     """The response to ReadIndex. ``index`` is 0 if the responder is not the leader."""
 
@@ -155,7 +155,7 @@ class ReadIndexResponse:
     index: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class NodeRemoved:
     """Tells the receiver that it is not part of the committed configuration at ``configuration_index``."""
 
@@ -165,7 +165,7 @@ class NodeRemoved:
 # Damaged nodes
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class DamageReport:
     """Tells a peer how the sender's storage is damaged. With all fields false, the sender is healthy again."""
 
@@ -175,14 +175,14 @@ class DamageReport:
     """The leader should send a snapshot, although the sender's log may be up to date."""
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RecoveryRequest:
     """Tells a peer that the sender may have lost entries, its term and its vote, and requests a RecoveryResponse."""
 
     request_id: int
 
 
-@dataclass(frozen=True, slots=True)
+@record_class(frozen=True, slots=True)
 class RecoveryResponse:
     """The responder's term and the end of its log. The configurations are encoded like log entries."""
 
