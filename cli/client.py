@@ -82,7 +82,7 @@ class Client:
         settings, parts = self.settings, urlsplit(url)
         target = f"{parts.path}?{parts.query}"
         try:
-            proxy = proxy_for(settings.address)
+            proxy = self._proxy_for(settings.address)
             with transport.stream(settings.address, settings.tls, "GET", target, request_headers, 0, proxy) as (
                 response,
                 lines,
@@ -103,7 +103,7 @@ class Client:
         address, parts = self.settings.address, urlsplit(url)
         target = f"{parts.path}?{parts.query}" if parts.query else parts.path
         try:
-            proxy = proxy_for(address)
+            proxy = self._proxy_for(address)
             response = transport.exchange(
                 address, self.settings.tls, "POST", target, request_headers, content, 0, proxy
             )
@@ -147,6 +147,9 @@ class Client:
         if settings.wants_advice and method != "GET":  # not in the curl command, which may end up in a script
             request_headers["X-Caveau-Advice"] = "true"
         return url, request_headers, content
+
+    def _proxy_for(self, address: transport.Address) -> transport.Proxy | None:
+        return proxy_for(address) if self.settings.uses_proxy else None
 
     def _default_headers(self) -> dict[str, str | Sequence[str]]:
         """Return the headers that are sent with every request, including the token and the namespace."""
@@ -208,8 +211,9 @@ class Client:
             parts = urlsplit(current_url)
             target = parts.path + (f"?{parts.query}" if parts.query else "")
             idle = None if settings.connections is None else settings.connections.idle
+            proxy = self._proxy_for(address)
             response = transport.exchange(
-                address, settings.tls, method, target, headers, content, settings.timeout, proxy_for(address), idle
+                address, settings.tls, method, target, headers, content, settings.timeout, proxy, idle
             )
             location = response.headers.get("location")
             if response.status not in (301, 302, 303, 307, 308) or not location:

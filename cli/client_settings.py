@@ -32,6 +32,7 @@ class Settings(NamedTuple):
     dry_run_format: str = ""  # "curl" or "policy": print the request instead of sending it
     connections: ConnectionPool | None = None  # connection pool for reuse across requests
     wants_advice: bool = False  # whether writes ask for warnings about settings that are unlikely to work
+    uses_proxy: bool = True  # whether the environment may select an HTTP proxy
 
     @property
     def proxy_headers(self) -> Headers:

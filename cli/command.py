@@ -55,6 +55,7 @@ class Command(NamedTuple):
     verbatim: bool = False  # arguments are passed on unparsed
     forwards_args: bool = False  # arguments after the first are passed to another command
     children: tuple[Command, ...] = ()  # subcommands of a command that also has its own handler
+    mixes_flags: bool = False  # flags may also follow the arguments
 
 
 class Group(NamedTuple):

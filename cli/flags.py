@@ -118,8 +118,8 @@ class Flags:
         return value if isinstance(value, dict) else {}
 
 
-def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]]:
-    """Parse ``argv`` up to the first argument that is not a flag.
+def parse(declared: tuple[Flag, ...], argv: list[str], *, mixed: bool = False) -> tuple[Flags, list[str]]:
+    """Parse ``argv`` up to the first argument that is not a flag or, with ``mixed``, to its end.
 
     An empty value, as from an unset shell variable, is 0 for a number. For a flag with an environment variable, it is
     ignored. Returns the values of all declared flags, and the remaining arguments. Raises UsageError.
@@ -127,9 +127,12 @@ def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]
     by_name = {name: flag for flag in declared for name in (flag.name, *flag.aliases)}
     parsed: dict[str, Value] = {}
     set_names: set[str] = set()
-    rest = list(argv)
-    while rest and len(rest[0]) > 1 and rest[0].startswith("-"):
+    positional, rest = list[str](), list(argv)
+    while rest and (mixed or not positional):
         argument = rest.pop(0)
+        if argument == "-" or not argument.startswith("-"):
+            positional.append(argument)
+            continue
         if argument == "--":
             break
         name, has_value, text = argument.removeprefix("-").removeprefix("-").partition("=")
@@ -158,7 +161,7 @@ def parse(declared: tuple[Flag, ...], argv: list[str]) -> tuple[Flags, list[str]
                 raise UsageError(f'invalid boolean value "{text}" for -{name}: {e}') from e
             raise UsageError(f'invalid value "{text}" for flag -{name}: {e}') from e
     values = {flag.name: parsed[flag.name] if flag.name in parsed else flag.default_value() for flag in declared}
-    return Flags(values, frozenset(set_names)), rest
+    return Flags(values, frozenset(set_names)), positional + rest
 
 
 def misplaced_flags(arguments: list[str]) -> list[str]:

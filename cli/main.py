@@ -145,7 +145,7 @@ def _run_command(command: Command, arguments: list[str]) -> int:
     dry_run_kind, run = "", None
     try:
         format = output_format(arguments)
-        values, rest = flags.parse(accepted_flags(command), arguments)
+        values, rest = flags.parse(accepted_flags(command), arguments, mixed=command.mixes_flags)
         dry_run_kind = (
             "cURL string"
             if values.get_bool("output-curl-string")

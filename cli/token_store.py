@@ -8,10 +8,10 @@ from __future__ import annotations
 
 import os
 import re
-from contextlib import suppress
 
 from . import environment
 from .files import decode_text
+from .private_files import write_private_file
 
 _HELPER_SETTING = re.compile(r'^\s*token_helper\s*=\s*"([^"]+)"', re.MULTILINE)
 
@@ -46,20 +46,8 @@ def store(token: str) -> None:
         _run_helper(helper, "store", token)
         return
     path = token_path()
-    temporary = f"{path}.{os.getpid()}.new"
     try:
-        with suppress(FileNotFoundError):
-            os.unlink(temporary)  # left by a killed process with the same PID, which is common in containers
-        handle = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
-        try:
-            with os.fdopen(handle, "w", encoding="utf-8") as file:
-                file.write(token)
-                file.flush()
-                os.fsync(file.fileno())
-            os.replace(temporary, path)
-        except BaseException:
-            os.unlink(temporary)
-            raise
+        write_private_file(path, token.encode())
     except OSError as e:
         raise TokenStoreError(f"cannot write the token file {path}: {e.strerror}") from e
 

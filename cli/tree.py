@@ -28,6 +28,7 @@ ROOT = Group(
         Lazy("lab", "Measure the commit latency of a Raft cluster", "..lab.command:LAB"),
         Lazy("lease", "Manage leases", ".commands.lease:LEASE"),
         Lazy("link-vault", "Create a vault executable that runs Caveau", ".commands.link_vault:LINK_VAULT"),
+        Lazy("machine", "Give hosts access to secrets", ".commands.machine:MACHINE"),
         Lazy("mfa", "Manage two-factor authentication", ".commands.mfa:MFA"),
         Lazy("monitor", "Stream the log of a server", ".commands.monitor:MONITOR"),
         Lazy("namespace", "Manage namespaces", ".commands.namespace:NAMESPACE"),

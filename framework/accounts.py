@@ -7,6 +7,9 @@ from typing import Any, Protocol, runtime_checkable
 
 from .storage import ReadView
 
+JOIN_CODE_METADATA_KEY = "caveau_join_code"
+"""Marks the AppRole secret ID of a join code, which records its last login and is exempt from user lockout."""
+
 
 class IssuedInternal(dict[str, Any]):
     """The ``Auth.internal`` of a token that has been issued.

@@ -303,6 +303,13 @@ class Engine:
         """
         return ""
 
+    async def is_exempt_from_lockout(self, req: Request, p: Any) -> bool:
+        """Return whether user lockout does not apply to a login with the parameters ``p``.
+
+        Return true only for a valid credential that is too random to guess, which a lockout would not protect.
+        """
+        return False
+
     def refusal(self, path: str, error: CaveauError) -> Response | None:
         """Return the response for a request that a rate limit rejected, or None for the default one.
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...framework import Auth, Context, Field, NoParams, Params, Request, Response, View, update
-from ...framework.accounts import IssuedInternal
+from ...framework.accounts import JOIN_CODE_METADATA_KEY, IssuedInternal
 from ...framework.errors import InvalidCredentials, InvalidRequest
 from ...framework.formats.cidr import address_in
 from ...framework.messages import tidying
@@ -16,11 +16,12 @@ from ...framework.stored_record import to_stored
 from ..account_uids import token_uid
 from ..sweeps import Sweeper
 from .roles import Role
-from .secret_ids import SecretIds, intersect_cidrs
+from .secret_ids import SecretId, SecretIds, intersect_cidrs
 from .settings import RoleSettings
 
 _INVALID_CREDENTIALS_MESSAGE = "invalid role or secret ID"
 _SWEEP_BATCH_SIZE = 200
+_LAST_LOGIN_PRECISION_SECONDS = 60  # so that services which start together do not conflict with each other
 
 
 class LoginParams(Params):
@@ -74,6 +75,13 @@ class AppRole(RoleSettings, SecretIds):
         role = await self.get_role_by_id(req.storage, p.role_id)
         return "" if role is None else role.name
 
+    async def is_exempt_from_lockout(self, req: Request, p: LoginParams) -> bool:
+        """Exempt the secret IDs of join codes. A host with a revoked one would otherwise lock out its replacement."""
+        if (role := await self.get_role_by_id(req.storage, p.role_id)) is None:
+            return False
+        entry = await self.get_secret_id(req.storage, role, self._hash_secret_id(role, p.secret_id.strip()))
+        return entry is not None and JOIN_CODE_METADATA_KEY in entry.metadata
+
     async def _consume_secret_id(
         self, req: Request, role: Role, secret_id: str
     ) -> tuple[dict[str, str], tuple[str, ...]]:
@@ -92,10 +100,16 @@ class AppRole(RoleSettings, SecretIds):
             raise InvalidCredentials(_INVALID_CREDENTIALS_MESSAGE, known=True, reason=reason, counts=False)
         if entry.num_uses == 1:
             await self.remove_secret_id(req.storage, role.uid, hashed)
-        elif entry.num_uses:
-            updated = replace(entry, num_uses=entry.num_uses - 1, updated=self.clock.time())
+        elif entry.num_uses or self._must_record_login(entry):
+            updated = replace(entry, num_uses=max(entry.num_uses - 1, 0), updated=self.clock.time())
             req.storage.put(f"secret/{role.uid}/{hashed}", to_stored(updated))
         return {**entry.metadata, "role_name": role.name}, entry.token_bound_cidrs
+
+    def _must_record_login(self, entry: SecretId) -> bool:
+        """For the secret ID of a join code, ``updated`` is the time of the last login."""
+        return JOIN_CODE_METADATA_KEY in entry.metadata and (
+            entry.updated == entry.created or abs(self.clock.time() - entry.updated) >= _LAST_LOGIN_PRECISION_SECONDS
+        )
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
         """Return ``auth`` with the role's current TTLs for a token renewal, even if the role's policies have changed.

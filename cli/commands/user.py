@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
-from urllib.parse import quote, unquote, urlsplit
+from typing import Any
+from urllib.parse import quote, unquote
 
 from .. import mfa_prompt, terminal
 from ..client import ClientError
@@ -13,12 +13,9 @@ from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-
-if TYPE_CHECKING:
-    from ..client import Client
+from .identity_output import EXIT_INCOMPLETE, client_without_wrapping, extract_data, is_local, link_base, print_removal
 
 _INVITATION_PAGE = "/ui/#/invitation/"
-_EXIT_INCOMPLETE = 3  # exit code of offboard
 
 
 def add(run: Invocation) -> int:
@@ -29,7 +26,7 @@ def add(run: Invocation) -> int:
     body |= {key: value for key, value in profile.items() if value}
     with run.on_error(f"Error adding {name}"):
         body["group_ids"] = [_lookup_id(run, "group", group) for group in run.flags.get_strings("group")]
-        user = _extract_data(run, run.client.write("identity/user", body))
+        user = extract_data(run, run.client.write("identity/user", body))
     return run.print_once(lambda: _print_user_result(run, user, f"Added {name}."))
 
 
@@ -50,11 +47,11 @@ def accept(run: Invocation) -> int:
     """Accept an invitation link: prompt for a new password, set it, and print the login command."""
     link = sys.stdin.readline().strip() if run.args[0] == "-" else run.args[0]
     token, _, namespace = link.rpartition(_INVITATION_PAGE)[2].partition("/")
-    client = _client_without_wrapping(run).with_settings(
+    client = client_without_wrapping(run).with_settings(
         token="", namespace=unquote(namespace) or run.client.settings.namespace
     )
     with run.on_error("Error accepting the invitation"):
-        account = _extract_data(run, client.write("identity/invitation/lookup", {"token": token}))
+        account = extract_data(run, client.write("identity/invitation/lookup", {"token": token}))
         name = account["username"] + (f" in the namespace {account['namespace']}" if account["namespace"] else "")
         body = {"token": token, "password": _read_new_password(run, f"New password for {name}")}
         client.write("identity/invitation/accept", body)
@@ -70,7 +67,7 @@ def accept(run: Invocation) -> int:
 def change_password(run: Invocation) -> int:
     """Change the caller's own userpass password, after prompting for the current and the new one."""
     with run.on_error("Error changing your password"):
-        login_path = _extract_data(run, _client_without_wrapping(run).read("auth/token/lookup-self", preflight=True))[
+        login_path = extract_data(run, client_without_wrapping(run).read("auth/token/lookup-self", preflight=True))[
             "path"
         ]
         mount, separator, username = login_path.rpartition("/login/")
@@ -90,7 +87,7 @@ def change_password(run: Invocation) -> int:
 def sessions(run: Invocation) -> int:
     """List the sessions of the named user, or of the caller."""
     with run.on_error("Error listing sessions"):
-        data = _extract_data(run, run.client.read(_sessions_path(run)))
+        data = extract_data(run, run.client.read(_sessions_path(run)))
     active_sessions = data["sessions"]
     if not run.is_table:
         return run.print_data(active_sessions)
@@ -119,7 +116,7 @@ def revoke_sessions(run: Invocation) -> int:
     if bool(body["accessor"]) == body["all"]:
         raise CommandError("Provide either -accessor or -all.", 1)
     with run.on_error("Error revoking sessions"):
-        result = _extract_data(run, run.client.write(f"{_sessions_path(run)}/revoke", body))
+        result = extract_data(run, run.client.write(f"{_sessions_path(run)}/revoke", body))
     return (
         run.print_success(f"Revoked sessions: {result['revoked_sessions']}") if run.is_table else run.print_data(result)
     )
@@ -145,53 +142,16 @@ def lost_phone(run: Invocation) -> int:
 def offboard(run: Invocation) -> int:
     """Delete a user, revoke their access, and print a report. Returns 3 if something could not be revoked."""
     report = _call_entity_action(run, "offboard", {}, "offboarding")
-    run.print_once(lambda: _print_report(run, report) if run.is_table else run.print_data(report))
-    return _EXIT_INCOMPLETE if report["not_revoked"] else 0
-
-
-def _print_report(run: Invocation, report: dict[str, Any]) -> int:
-    """Print the result of offboarding a user: what was revoked or disabled, what was not, and which secrets to
-    rotate.
-    """
-    run.echo(
-        f"Offboarded {report['name']}. Revoked sessions: {report['revoked_sessions']}. "
-        f"Revoked leases: {report['revoked_leases']}."
-    )
-    remaining = [f"{item['kind']} {item['name']}".strip() + f": {item['reason']}" for item in report["not_revoked"]]
-    for heading, lines in (
-        ("Disabled webhooks", report["disabled_webhooks"]),
-        ("Not revoked", remaining),
-        ("Rotate these secrets, which they could read", report["readable_secrets"]),
-    ):
-        if lines:  # users choose these names, so control characters must not reach the terminal
-            run.echo(
-                f"\n{heading}:\n" + "\n".join(f"  {line if line.isprintable() else ascii(line)}" for line in lines)
-            )
-    return 0
-
-
-def _extract_data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
-    """Print the warnings of a response, and return its data. A wrapped response is printed and stops the command."""
-    if response and response.get("wrap_info"):
-        raise CommandError("", run.print_secret(response))
-    run.print_warnings(response)
-    data: dict[str, Any] = (response or {}).get("data") or {}
-    return data
-
-
-def _client_without_wrapping(run: Invocation) -> Client:
-    """Return the client for lookups that precede a command's request. -wrap-ttl does not apply to them."""
-    headers = run.client.settings.headers
-    return run.client.with_settings(headers={name: headers[name] for name in headers if name != "X-Vault-Wrap-TTL"})
+    return print_removal(run, report, "Offboarded", "they")
 
 
 def _lookup_id(run: Invocation, kind: str, name: str) -> str:
     """Return the ID of the entity or group with this name."""
-    if (response := _client_without_wrapping(run).read(f"identity/{kind}/name/{name}", preflight=True)) is None:
+    if (response := client_without_wrapping(run).read(f"identity/{kind}/name/{name}", preflight=True)) is None:
         raise CommandError(
             f'The {kind} "{name}" does not exist. To list the names, run: caveau list identity/{kind}/name'
         )
-    return str(_extract_data(run, response)["id"])
+    return str(extract_data(run, response)["id"])
 
 
 def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], description: str) -> dict[str, Any]:
@@ -201,7 +161,7 @@ def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], desc
     """
     name = run.args[0]
     with run.on_error(f"Error {description} {name}"):
-        return _extract_data(
+        return extract_data(
             run, run.client.write(f"identity/entity/id/{_lookup_id(run, 'entity', name)}/{action}", body)
         )
 
@@ -210,7 +170,7 @@ def _visible_passkeys(run: Invocation) -> list[dict[str, Any]]:
     """Return the passkeys of the named user, or none if the caller may not read the user's 2FA status."""
     with suppress(ClientError):
         path = f"identity/mfa/status/{_lookup_id(run, 'entity', run.args[0])}"
-        return list(_extract_data(run, _client_without_wrapping(run).read(path)).get("existing_passkeys", ()))
+        return list(extract_data(run, client_without_wrapping(run).read(path)).get("existing_passkeys", ()))
     return []
 
 
@@ -248,28 +208,12 @@ def _read_new_password(run: Invocation, label: str) -> str:
     return password
 
 
-def _link_base(run: Invocation) -> str:
-    """Return the first that other devices can use of the public address, this command's address and ``api_addr``."""
-    server: dict[str, Any] = {}
-    with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
-        server = run.client.request_data("GET", "sys/internal/ui/address")
-    own = run.client.settings.address
-    urls = [str(url) for url in (server.get("address"), f"{own.text}{own.prefix}", server.get("api_addr")) if url]
-    return min(urls, key=_is_local).rstrip("/")
-
-
-def _is_local(url: str) -> bool:
-    from ...framework.trials import is_loopback  # the framework is slow to import
-
-    return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104
-
-
 def _print_user_result(run: Invocation, user: dict[str, Any], success_message: str) -> int:
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
         fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
-        invitation["link"] = f"{_link_base(run)}{_INVITATION_PAGE}{fragment}"
-        if run.is_table and _is_local(invitation["link"]):
+        invitation["link"] = f"{link_base(run)}{_INVITATION_PAGE}{fragment}"
+        if run.is_table and is_local(invitation["link"]):
             terminal.warn("The link works only on this machine. For other devices, set sys/config/address.")
     if not run.is_table:
         return run.print_data(user)
@@ -353,7 +297,7 @@ USER = Group(
             "the user's webhooks.\n"
             "It then lists the secrets that the user had permission to read, so that you can rotate "
             "those secrets.\n"
-            f"The exit code is {_EXIT_INCOMPLETE} if any revocation failed.\n\n"
+            f"The exit code is {EXIT_INCOMPLETE} if any revocation failed.\n\n"
             "    $ caveau user offboard tom",
             summary="Delete a user and revoke their access",
             usage="[options] NAME",

@@ -79,7 +79,7 @@ class OffboardingRoutes(RouteGroup):
             raise InvalidRequest("you cannot offboard yourself, or the entity whose token created your token")
         await subrequests.send("delete", entity_path, handler=noop_handler)  # fail before the expensive steps
 
-        secrets, warnings = await self._readable_secrets(req, entity)
+        secrets, warnings = await readable_secrets(req, self.store, entity)
         leases, complete = await self.sessions.leases_of(scopes, _MAX_LEASES)
         remaining = await self._oidc_client_sessions(req, entity) + await self._delete_logins(req, entity)
         if not complete:
@@ -111,19 +111,6 @@ class OffboardingRoutes(RouteGroup):
             if await oidc.is_assigned(req.storage, client, profile)
         ]
 
-    async def _readable_secrets(self, req: CoreRequest, entity: Entity) -> tuple[list[str], list[str]]:
-        """Return the secrets that the entity can read and the caller may see, and warnings if that list is
-        incomplete."""
-        # The search runs outside the transaction, which would otherwise conflict with every new secret.
-        subrequests = Subrequests(with_root_view(req, self.store, after_commit=None))
-        try:
-            query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
-            response = await subrequests.send("read", "sys/search", query)
-        except PermissionDenied:
-            permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
-            return [], [f"The secrets that this user could read are not listed. Listing them requires {permissions}."]
-        return response.data["keys"], list(response.warnings)
-
     async def _delete_logins(self, req: CoreRequest, entity: Entity) -> Remaining:
         """Delete the entity's userpass users. Returns the logins that remain, and the mounts that issued batch
         tokens."""
@@ -135,6 +122,7 @@ class OffboardingRoutes(RouteGroup):
             token_type = entry.config.token_type or ""
             if mount is None:
                 reason = "remove the account where it is managed, or it can log in again as a new entity"
+                reason += "; for an AppRole, run: caveau machine remove NAME" * (entry.type == "approle")
                 remaining.append(_report_item("login", name, reason))
             elif (account := await self.accounts.read(req, mount, alias.name)) is not None:
                 token_type += account["token_type"]
@@ -209,6 +197,20 @@ class OffboardingRoutes(RouteGroup):
             ]
             await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
         report.update(not_revoked=[*remaining, *pending.values()], revoked_leases=len(leases) - len(pending))
+
+
+async def readable_secrets(req: CoreRequest, store: Store, entity: Entity) -> tuple[list[str], list[str]]:
+    """Return the secrets that the entity can read and the caller may see, and warnings if that list is
+    incomplete."""
+    # The search runs outside the transaction, which would otherwise conflict with every new secret.
+    subrequests = Subrequests(with_root_view(req, store, after_commit=None))
+    try:
+        query = {"readable_by": entity.id, "limit": _MAX_SECRETS}
+        response = await subrequests.send("read", "sys/search", query)
+    except PermissionDenied:
+        permissions = "read and sudo for sys/internal/acl/who-can, and read for the entity and for sys/search"
+        return [], [f"The secrets that this user could read are not listed. Listing them requires {permissions}."]
+    return response.data["keys"], list(response.warnings)
 
 
 def _report_item(kind: str, name: str, reason: str) -> dict[str, str]:

@@ -99,10 +99,10 @@ class Sessions:
         keys = await self._tokens.by_entity.keys(self._store, self._namespace.prefix, _ids(entity))
         return [token async for token in self._read_tokens(keys) if not is_lease_parent(token.key)]
 
-    async def _first_tokens_of(self, scopes: Sequence[Scope], limit: int) -> tuple[list[TokenEntry], bool]:
+    async def first_tokens_of(self, scopes: Sequence[Scope], limit: int) -> tuple[list[TokenEntry], bool]:
         """Return up to ``limit`` stored tokens and lease parents of the scopes' entities, and whether that is all.
 
-        This is for what a revocation reports. It reads outside the transaction, so it conflicts with nothing.
+        This is only for reports. It reads outside the transaction, so it conflicts with nothing.
         """
         keys = dict[str, None]()
         for entity_id in dict.fromkeys(id_ for scope in scopes for id_ in _ids(scope.entity)):
@@ -121,7 +121,7 @@ class Sessions:
         is read outside the transaction.
         """
         yielder = CooperativeYield()
-        tokens, is_complete = await self._first_tokens_of(scopes, _MAX_LEASE_OWNERS // 2)  # half are descendants
+        tokens, is_complete = await self.first_tokens_of(scopes, _MAX_LEASE_OWNERS // 2)  # half are descendants
         seen = {token.key for token in tokens if _is_in(scopes, token) or not token.entity_id}  # or it is damaged
         for entity_id in {id_ for scope in scopes for id_ in _ids(scope.entity)}:
             owners = await self._leases.tokens_of(self._store, entity_id, _MAX_LEASE_OWNERS + 1)
@@ -190,7 +190,7 @@ class Sessions:
         Unless they are the caller's own, this raises PermissionDenied if the caller may not revoke them by their
         accessors. ``keeps_batch`` leaves batch tokens valid.
         """
-        tokens, is_complete = await self._first_tokens_of(scopes, MAX_EXAMINED_TOKENS)
+        tokens, is_complete = await self.first_tokens_of(scopes, MAX_EXAMINED_TOKENS)
         sessions = [token for token in await self._sessions_among(scopes, tokens) if token.key not in spared]
         if not is_own:
             # The sessions that were not examined need a rule that allows any accessor.

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
+from ...framework.errors import InvalidRequest, NotFound
 from ..access.tokens.entry import TokenEntry
+from ..mounts.layout import ROOT
 from .scope import Scope, Services
 
 if TYPE_CHECKING:
     from ..access.requests.request import CoreRequest
     from ..identity.grants.holders import Holders
     from ..identity.invitations import Invitations
+    from ..identity.join_codes import ServerCa
     from ..identity.mfa.proof import Proofs
     from ..identity.mfa.requirements import Requirements
     from ..identity.mfa.self_service import SelfService
@@ -99,6 +103,18 @@ async def _revoke_lease(s: Scope, namespace_id: str, lease_id: str) -> None:
         await revocations.revoke(lease_id)
 
 
+async def _server_ca(s: Scope) -> ServerCa:
+    from ..identity.join_codes import ServerCa
+
+    root = await s.namespaces.tenant(ROOT)
+    for listener in s.core.config.listeners:
+        mount = root.router.get(f"{listener.tls_acme_ca_directory.strip('/')}/")
+        if mount is not None and mount.entry.type == "pki":
+            with suppress(InvalidRequest, NotFound):  # it has no issuer yet
+                return ServerCa(mount.point, (await mount.call_engine(root.store, "read", "ca_chain")).body or b"")
+    return ServerCa()
+
+
 KERNEL_SERVICES: Services = {
     **{name: attrgetter(f"core.{name}") for name in _OF_SERVER},
     **{name: attrgetter(f"tenant.{name}") for name in _OF_TENANT},
@@ -119,6 +135,7 @@ KERNEL_SERVICES: Services = {
     "revoke_lease": lambda s: partial(_revoke_lease, s),
     "seal_core": lambda s: s.core.seal,
     "self_service": _self_service,
+    "server_ca": lambda s: partial(_server_ca, s),
     "start_tidy": lambda s: partial(s.tenant.tidy, "leases"),
     "storage_type": lambda s: s.core.seal.storage_type,
     "tokens_of": lambda s: s.tenant.sessions.tokens_of,

@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 
 import pytest
+from caveau.tests.access_model.adversary import TACTICS
 from caveau.tests.access_model.machine import Search
 from caveau.tests.access_model.run import describe, replay
 
@@ -54,6 +55,14 @@ def test_offboarding_after_a_move_and_another_change_of_the_alias_keeps_the_rule
         step | {"do": "offboard", "user": "editor"},
     ]
     assert not replay(sequence)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("tactic", ["none", *TACTICS])
+def test_replacing_and_removing_a_machine_keeps_the_rules(tactic):
+    step = {"by": "admin", "adversary": "editor", "adversary's tactic": tactic}
+    operations = "add_machine", "replace_machine_credential", "remove_machine", "add_machine"
+    assert not replay([{"namespace": "", "duties": [], "audited": True}, *(step | {"do": name} for name in operations)])
 
 
 @pytest.mark.long

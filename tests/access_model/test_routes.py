@@ -27,6 +27,7 @@ EXERCISED = (
     r"update identity/entity/id/{id}/(lost-phone|offboard|reset-password|sessions/revoke)",
     r"delete identity/entity/id/{id}/invitation",
     r"update identity/invitation/(accept|passkey-options)",
+    r"update identity/machine(/{name}/(join-code|remove))?",
     r"update identity/passkey/(challenge|login)",
     r"(update|delete) identity/mfa/login-enforcement/{name}",
     r"update identity/mfa/(login-enrollment|require|method/totp/(generate|admin-generate|admin-destroy))",

@@ -80,6 +80,11 @@ grant list => shop/a/ .*ann
 grant convert -user=ann -dry-run => shop/a/ +reader
 who-can shop/data/db => ann
 grant remove -user=ann shop/a/ => No grants
+machine add nas -read=shop/db => caveau1_
+machine list => nas .*shop/db
+machine show nas => machine-nas
+machine new-code nas -revoke => caveau1_
+machine remove nas => Removed nas
 secrets enable transit => Success
 transit import transit/keys/key {aes_key} => Success
 transit import-version transit/keys/key {aes_key} => Success

@@ -104,6 +104,8 @@ class Logins:
     ) -> Any:
         """Run the login handler for ``name``, and count failures for its lockout. Raises PermissionDenied."""
         lockout, mount = self._lockout(), req.mount
+        if await mount.engine.is_exempt_from_lockout(req, params):
+            return await handler(req, params)  # The failures still count against the name's other credentials.
         lockout.check(mount, name)
         try:
             result = await handler(req, params)

@@ -1,0 +1,71 @@
+"""The responses, addresses and reports that ``user`` and ``machine`` have in common."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+from urllib.parse import urlsplit
+
+from ..client import Client, ClientError
+from ..errors import CommandError
+from ..invocation import Invocation
+
+EXIT_INCOMPLETE = 3
+
+
+def printable(name: str) -> str:
+    """Escape a name that a user has chosen, so that no control characters reach the terminal."""
+    return name if name.isprintable() else ascii(name)
+
+
+def print_removal(run: Invocation, report: dict[str, Any], verb: str, pronoun: str) -> int:
+    """Print what offboarding has and has not revoked, and which secrets to rotate. Returns the exit code."""
+    run.print_once(lambda: _print_report(run, report, verb, pronoun) if run.is_table else run.print_data(report))
+    return EXIT_INCOMPLETE if report["not_revoked"] else 0
+
+
+def _print_report(run: Invocation, report: dict[str, Any], verb: str, pronoun: str) -> int:
+    run.echo(
+        f"{verb} {report['name']}. Revoked sessions: {report['revoked_sessions']}. "
+        f"Revoked leases: {report['revoked_leases']}."
+    )
+    remaining = [f"{item['kind']} {item['name']}".strip() + f": {item['reason']}" for item in report["not_revoked"]]
+    for heading, lines in (
+        ("Disabled webhooks", report["disabled_webhooks"]),
+        ("Not revoked", remaining),
+        (f"Rotate these secrets, which {pronoun} could read", report["readable_secrets"]),
+    ):
+        if lines:
+            run.echo(f"\n{heading}:\n" + "\n".join(f"  {printable(line)}" for line in lines))
+    return 0
+
+
+def extract_data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
+    """Print the warnings of a response, and return its data. A wrapped response is printed and stops the command."""
+    if response and response.get("wrap_info"):
+        raise CommandError("", run.print_secret(response))
+    run.print_warnings(response)
+    data: dict[str, Any] = (response or {}).get("data") or {}
+    return data
+
+
+def client_without_wrapping(run: Invocation) -> Client:
+    """Return the client for lookups that precede a command's request. -wrap-ttl does not apply to them."""
+    headers = run.client.settings.headers
+    return run.client.with_settings(headers={name: headers[name] for name in headers if name != "X-Vault-Wrap-TTL"})
+
+
+def link_base(run: Invocation) -> str:
+    """Return the first that other devices can use of the public address, this command's address and ``api_addr``."""
+    server: dict[str, Any] = {}
+    with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
+        server = client_without_wrapping(run).request_data("GET", "sys/internal/ui/address")
+    own = run.client.settings.address
+    urls = [str(url) for url in (server.get("address"), f"{own.text}{own.prefix}", server.get("api_addr")) if url]
+    return min(urls, key=is_local).rstrip("/")
+
+
+def is_local(url: str) -> bool:
+    from ...framework.trials import is_loopback  # the framework is slow to import
+
+    return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104

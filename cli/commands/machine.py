@@ -1,0 +1,222 @@
+"""``machine``: adds, lists and removes the hosts that read secrets."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from .. import durations, terminal, transport
+from ..client import APIError, ClientError
+from ..command import ONE, Command, Group
+from ..errors import CommandError
+from ..flags import Flag
+from ..invocation import Invocation
+from .identity_output import (
+    EXIT_INCOMPLETE,
+    client_without_wrapping,
+    extract_data,
+    is_local,
+    link_base,
+    print_removal,
+    printable,
+)
+from .machine_join import JOIN, is_unprotected, run_command
+
+_PATH = "identity/machine"
+
+
+def add(run: Invocation) -> int:
+    name, paths = run.args[0], run.flags.get_strings("read")
+    access = {"grants": dict.fromkeys(paths, "reader"), "policies": run.flags.get_strings("policy")}
+    with run.on_error(f"Error adding {name}"):
+        body = _code_fields(run) | access | {"name": name}
+        try:
+            response = run.client.write(_PATH, body)
+        except APIError as e:
+            if "no AppRole auth method" not in e.reason:
+                raise
+            # A new mount serves requests only after its commit, so the server cannot do this in the same request.
+            run.client.write(f"sys/auth/{body['mount']}", {"type": "approle"})
+            response = run.client.write(_PATH, body)
+    code = extract_data(run, response)
+    if not any(access.values()):
+        terminal.warn(f"It cannot read anything yet. Run: caveau grant add -user=machine-{code['name']} PATH")
+    secrets = _example_secrets(run, code["entity_id"], paths) if run.is_table else []
+    return run.print_once(lambda: _print_code(run, code, f"Added the machine {code['name']}.", secrets))
+
+
+def new_code(run: Invocation) -> int:
+    revoke = run.flags.get_bool("revoke")
+    with run.on_error(f"Error creating a join code for {run.args[0]}"):
+        body = _code_fields(run) | {"revoke": revoke}
+        code = extract_data(run, run.client.write(f"{_machine_path(run)}/join-code", body))
+    message = "Created a join code. Earlier credentials " + ("are revoked." if revoke else "stay valid.")
+    return run.print_once(lambda: _print_code(run, code, message, []))
+
+
+def list_(run: Invocation) -> int:
+    with run.on_error("Error listing machines"):
+        machines = extract_data(run, run.client.request_secret("GET", _PATH))["machines"]
+    if not run.is_table:
+        return run.print_data(machines)
+    if not machines:
+        return run.echo("No machines. To add one, run: caveau machine add NAME -read=PATH")
+    rows = [(machine["name"], machine["mount"], _last_login(machine), _access(machine)) for machine in machines]
+    return run.print_table(rows, ("Name", "Mount", "Last login", "Access"))
+
+
+def show(run: Invocation) -> int:
+    with run.on_error(f"Error reading {run.args[0]}"):
+        machine = extract_data(run, run.client.request_secret("GET", _machine_path(run), query=_mount_field(run)))
+    if not run.is_table:
+        return run.print_data(machine)
+    return run.print_table([
+        ("Name", machine["name"]),
+        ("Access", _access(machine)),
+        ("Last login", _last_login(machine)),
+        ("AppRole", f"auth/{machine['mount']}role/{machine['name']}"),
+        ("Entity", printable(machine["entity_name"]) or "n/a"),
+    ])  # fmt: skip
+
+
+def remove(run: Invocation) -> int:
+    with run.on_error(f"Error removing {run.args[0]}"):
+        report = extract_data(run, run.client.write(f"{_machine_path(run)}/remove", _mount_field(run)))
+    return print_removal(run, report, "Removed", "it")
+
+
+def _machine_path(run: Invocation) -> str:
+    if "/" in run.args[0] or not run.args[0].strip("."):
+        raise CommandError(f"{run.args[0]!a} is not a valid name for a machine.", 1)
+    return f"{_PATH}/{run.args[0]}"
+
+
+def _mount_field(run: Invocation) -> dict[str, Any]:
+    return {"mount": run.flags.get_string("mount")}
+
+
+def _code_fields(run: Invocation) -> dict[str, Any]:
+    ttl = run.flags.get_int("ttl")
+    address = run.client.settings.address.text if run.client.settings.dry_run_format else link_base(run)
+    return _mount_field(run) | {"address": address} | ({"ttl": ttl // durations.SECOND} if ttl else {})
+
+
+def _example_secrets(run: Invocation, entity_id: str, paths: list[str]) -> list[str]:
+    """Return a secret for each granted path, and warn about paths without one, which are often typing mistakes."""
+    examples = {path: f"{path}NAME" if path.endswith("/") else path for path in paths}
+    with suppress(ClientError):  # the caller may not search, and the code is shown only once
+        response = client_without_wrapping(run).read("sys/search", {"readable_by": entity_id, "limit": 1000}) or {}
+        readable = (response.get("data") or {}).get("keys") or ()
+        for path in paths:
+            if matches := [key for key in readable if key == path or (path.endswith("/") and key.startswith(path))]:
+                examples[path] = matches[0]
+            elif not response.get("warnings"):
+                hint = "" if path.endswith("/") else " The path of a folder must end in a slash."
+                terminal.warn(f"No secret was found at {path}.{hint}")
+    return [path for path in dict.fromkeys(examples.values()) if path.isprintable()]
+
+
+def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: list[str]) -> int:
+    if field := run.flags.get_string("field"):
+        return run.print_field(code.get(field), field, "response")
+    if not run.is_table:
+        return run.print_data(code)
+    if is_local(code["address"]):
+        terminal.warn(f"The code has the address {code['address']}. On another host, join with -address=URL.")
+    elif is_unprotected(transport.parse_address(code["address"])):
+        terminal.warn(f"{code['address']} does not use TLS, so the host must join with -allow-http.")
+    return run.print_success(
+        f"{message} On the host, run:\n\n    caveau machine join\n\n"
+        f"Enter this join code. It works once, until {code['expire_time']}:\n\n    {code['join_code']}\n\n"
+        f"Then start a service with its secrets:\n\n    {run_command(code['name'], secrets)}"
+    )
+
+
+def _last_login(machine: dict[str, Any]) -> str:
+    return f"{machine['last_login'][:19]}Z" if machine["last_login"] else "none recorded"
+
+
+def _access(machine: dict[str, Any]) -> str:
+    items = [path if level == "reader" else f"{path} ({level})" for path, level in machine["grants"].items()]
+    items += [f"policy {name}" for name in machine["policies"]] + [f"group {name}" for name in machine["groups"]]
+    notes = " (may be incomplete)" * machine["incomplete"] + " (disabled)" * machine["disabled"]
+    return f"{', '.join(map(printable, items)) or 'none'}{notes}"
+
+
+_MOUNT = Flag("mount", "string", "Path of the AppRole auth method. The default is approle.", default="approle")
+_TTL = Flag("ttl", "duration", "Time until the join code expires, at most 7 days. The default is 1 hour.")
+
+MACHINE = Group(
+    "machine",
+    "Gives hosts access to secrets. A machine is an AppRole with an identity entity and its grants. Add it as an\n"
+    "administrator, and run the other two commands on the host:\n\n"
+    "    $ caveau machine add nas -read=secret/immich\n"
+    "    $ caveau machine join\n"
+    "    $ caveau run -machine=nas -secret=secret/immich -- docker compose up -d",
+    (
+        Command(
+            "add",
+            add,
+            "Creates a machine, and prints the join code for its host. The AppRole auth method is enabled if\n"
+            'necessary. To change its access later, use "caveau grant" with -user=machine-NAME.\n\n'
+            "    $ caveau machine add nas -read=secret/immich -read=secret/common/",
+            summary="Add a machine",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            field=True,
+            mixes_flags=True,
+            flags=(
+                _MOUNT,
+                Flag("policy", "strings", "Name of a policy, for access to other secrets engines. May be repeated."),
+                Flag("read", "strings", "KV secret that it may read, or a folder with a final slash. May be repeated."),
+                _TTL,
+            ),
+        ),
+        JOIN,
+        Command(
+            "list",
+            list_,
+            "Lists all AppRoles with their access and last login.\n\n    $ caveau machine list",
+            summary="List machines",
+            formats=True,
+        ),
+        Command(
+            "new-code",
+            new_code,
+            "Prints a new join code for a machine. A host that has already joined keeps its access, unless you add\n"
+            "-revoke.\n\n    $ caveau machine new-code nas -revoke",
+            summary="Create a new join code",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            field=True,
+            mixes_flags=True,
+            flags=(_MOUNT, Flag("revoke", "bool", "Revoke its earlier credentials, join codes and tokens."), _TTL),
+        ),
+        Command(
+            "remove",
+            remove,
+            "Deletes a machine, revokes its tokens and leases, and lists the secrets that it could read, so that you\n"
+            f"can rotate them. The exit code is {EXIT_INCOMPLETE} if any revocation failed.\n\n"
+            "    $ caveau machine remove nas",
+            summary="Delete a machine and revoke its access",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            mixes_flags=True,
+            flags=(_MOUNT,),
+        ),
+        Command(
+            "show",
+            show,
+            "Shows a machine's access, last login, AppRole and entity.\n\n    $ caveau machine show nas",
+            summary="Show a machine",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            mixes_flags=True,
+            flags=(_MOUNT,),
+        ),
+    ),
+)

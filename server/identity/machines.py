@@ -1,0 +1,314 @@
+"""``identity/machine``: a machine is an AppRole, the entity of its logins, and that entity's grants.
+
+Nothing else is stored, so every AppRole is a machine. Each change is a subrequest.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import field
+from typing import Annotated, Any, Final, NamedTuple
+
+from ...framework import Field, NoParams, Params, Response, read, update
+from ...framework.accounts import JOIN_CODE_METADATA_KEY
+from ...framework.clock import rfc3339
+from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
+from ...framework.wire import LOWER_NAME, SECONDS
+from ...storage.store import Store
+from ..access.requests.privileged import root_view, transactional
+from ..access.requests.quota_enforcement import forbid_revocation_quota
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
+from ..access.requests.wrapping import Wrapping
+from ..config.public_address import parse_url
+from ..mounts.mounts import Mount, Router
+from ..mounts.route_groups import RouteGroup
+from .credentials import CredentialRevoker, Event
+from .join_codes import ServerCa, encode_join_code
+from .offboarding import readable_secrets
+from .records import Entity
+from .sessions import Scope, Sessions
+from .store import IdentityStore
+
+_NAME_PATTERN: Final = re.compile(r"\w(?:[\w.-]{0,62}\w)?", re.ASCII)
+_DEFAULT_MOUNT: Final = "approle"
+_ROLE_SETTINGS: Final = {"token_ttl": "1h", "token_max_ttl": "24h"}
+_MAX_CODE_TTL_SECONDS: Final = 7 * 86400
+_MAX_LISTED_MACHINES: Final = 500
+_MAX_EXAMINED_LOGINS: Final = 100  # secret IDs and tokens that are read to find a machine's last login
+_MAX_REVOKED_SECRET_IDS: Final = 1000
+
+
+class MachineParams(Params):
+    name: Annotated[str, Field("Name of the machine, which is the name of its AppRole.", LOWER_NAME)] = ""
+    mount: Annotated[str, Field("Path of the AppRole auth method.")] = _DEFAULT_MOUNT
+
+
+class CodeParams(MachineParams):
+    address: Annotated[
+        str, Field("URL at which the host reaches the server. Defaults to the public address, or else api_addr.")
+    ] = ""
+    ttl: Annotated[int, Field("Time until the join code expires, at most 7 days.", SECONDS)] = 3600
+
+
+class NewMachineParams(CodeParams):
+    policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
+    grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
+
+
+class NewCodeParams(CodeParams):
+    revoke: Annotated[bool, Field("Revoke the machine's earlier secret IDs, join codes and sessions.")] = False
+
+
+class _Machine(NamedTuple):
+    """``role`` is the response to a read of the AppRole. Other tools create no ``entity`` before the first login."""
+
+    mount: Mount
+    name: str
+    role: dict[str, Any]
+    role_id: str
+    entity: Entity | None
+
+    @property
+    def role_path(self) -> str:
+        return f"{self.mount.point}role/{self.name}"
+
+
+class MachineRoutes(RouteGroup):
+    store: Store
+    router: Router
+    identity: IdentityStore
+    sessions: Sessions
+    revoker: CredentialRevoker
+    wrapping: Wrapping
+    public_url: Callable[[], str]
+    api_addr: Callable[[], str]
+    server_ca: Callable[[], Awaitable[ServerCa]]
+
+    @update("machine")
+    async def create_machine(self, req: CoreRequest, p: NewMachineParams) -> Response:
+        """Create an AppRole and the entity machine-NAME with its grants, and return a join code for the host.
+
+        The caller must also be allowed to read and create each of these objects, and to generate a secret ID. If one
+        step is denied, nothing changes. The status is 404 if the AppRole auth method is not enabled.
+        """
+        if not _NAME_PATTERN.fullmatch(p.name):
+            raise InvalidRequest(
+                "name must have 1 to 64 letters, digits, dots or hyphens, and begin and end with a letter or digit"
+            )
+        mount, subrequests = self._mount(p.mount), Subrequests(req)
+        role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
+        for path, problem in (
+            (role_path, f"a machine named {p.name} already exists; create a new join code for it instead"),
+            (f"identity/entity/name/{entity_name}", f"an entity named {entity_name} already exists"),
+        ):
+            with suppress(NotFound):
+                await subrequests.send("read", path)
+                raise InvalidRequest(problem)
+
+        await subrequests.send("update", role_path, _ROLE_SETTINGS)
+        machine = await self._find(req, mount, p.name)
+        fields = {"name": entity_name, **({"policies": list(p.policies)} if p.policies else {})}
+        entity_id = (await subrequests.send("update", "identity/entity", fields)).data["id"]
+        alias = {"name": machine.role_id, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
+        await subrequests.send("update", "identity/entity-alias", alias)
+        warnings = list[str]()
+        if p.grants:
+            path = f"sys/grants/entity/id/{entity_id}"
+            warnings += (await subrequests.send("update", path, {"grants": p.grants}, transactional)).warnings
+        return Response(await self._issue_code(req, machine, p) | {"entity_id": entity_id}, warnings=warnings)
+
+    @read("machine", node="active")
+    async def list_machines(self, req: CoreRequest, p: NoParams) -> Response:
+        """Show all machines whose AppRoles the caller may list and read."""
+        machines, warnings, yielder = list[dict[str, Any]](), dict[str, None](), CooperativeYield()
+        for mount in self._mounts():
+            for name in await _visible_role_names(req, mount, warnings):
+                if len(machines) == _MAX_LISTED_MACHINES:
+                    warnings[f"Only the first {_MAX_LISTED_MACHINES} machines are listed."] = None
+                    break
+                with suppress(NotFound):  # it was removed in the meantime
+                    machines.append(await self._describe(req, await self._find(req, mount, name)))
+                await yielder.maybe_yield()
+        return Response({"machines": machines}, warnings=list(warnings))
+
+    @read("machine/{name}", node="active")
+    async def read_machine(self, req: CoreRequest, p: MachineParams) -> dict[str, Any]:
+        """Show a machine's grants, policies, groups and last login. The caller must be allowed to read its AppRole.
+
+        incomplete is true if the caller may not read its entity or grants. last_login is accurate to a minute. For a
+        secret ID that is not from a join code, a login is known only as long as its token exists.
+        """
+        return await self._describe(req, await self._find(req, self._mount(p.mount), p.name))
+
+    @update("machine/{name}/join-code", revokes=True)
+    async def create_join_code(self, req: CoreRequest, p: NewCodeParams) -> Response:
+        """Return a new join code for a machine. It contains a wrapping token for the role ID and a new secret ID.
+
+        The caller must also be allowed to read the AppRole and its role ID, and to generate a secret ID. Revoking
+        requires the role's secret-id-accessor/destroy, and auth/token/revoke-accessor.
+        """
+        machine, warnings = await self._find(req, self._mount(p.mount), p.name), list[str]()
+        if p.revoke:
+            await _destroy_secret_ids(req, machine)
+            warnings += (await self._revoke_sessions(req, machine))[1]
+        else:
+            forbid_revocation_quota(req.logical_request)
+        if machine.role["secret_id_ttl"] or machine.role["secret_id_num_uses"]:
+            warnings.append(
+                f"The host will lose its access, because {machine.role_path} sets secret_id_ttl or secret_id_num_uses."
+            )
+        return Response(await self._issue_code(req, machine, p), warnings=warnings)
+
+    @update("machine/{name}/remove", revokes=True)
+    async def remove_machine(self, req: CoreRequest, p: MachineParams) -> Response:
+        """Delete a machine's AppRole, offboard its entity, and list the secrets that it could read.
+
+        The response is that of identity/entity/id/ID/offboard. The caller must also be allowed to use that path, to
+        read and delete the role, and to delete its alias. An entity that has other aliases is kept, and loses only its
+        sessions from this auth method.
+        """
+        machine, subrequests = await self._find(req, self._mount(p.mount), p.name), Subrequests(req)
+        await subrequests.send("delete", machine.role_path)
+        report: dict[str, Any] = {
+            "disabled_webhooks": [], "name": machine.name, "not_revoked": [], "readable_secrets": [],
+            "revoked_leases": 0, "revoked_sessions": 0,
+        }  # fmt: skip
+        if (entity := machine.entity) is None:
+            policies = ", ".join(machine.role["token_policies"] or ()) or "none"
+            return Response(report, warnings=[
+                "The role had no entity, which is normal if it never logged in. If it did, its tokens were not "
+                f"revoked, and the secrets that it could read are not listed. Its policies were: {policies}."
+            ])  # fmt: skip
+        alias = existing(entity.alias_on(machine.mount.entry.accessor, machine.role_id))
+        await subrequests.send("delete", f"identity/entity-alias/id/{alias.id}")
+        # The secrets are listed outside this transaction, where the role and the alias still exist.
+        if len(entity.aliases) == 1:
+            offboarded = await subrequests.send("update", f"identity/entity/id/{entity.id}/offboard")
+            offboarded.data["name"] = machine.name  # not in a copy, because the leases are added after the commit
+            return offboarded
+        report["readable_secrets"], search_warnings = await readable_secrets(req, self.store, entity)
+        report["revoked_sessions"], warnings = await self._revoke_sessions(req, machine)
+        kept = "The machine's entity and its grants were kept, because the entity has other logins."
+        return Response(report, warnings=[kept, *search_warnings, *warnings])
+
+    def _mounts(self) -> list[Mount]:
+        """An external plugin can have the same type, but its requests cannot be part of a transaction."""
+        return [mount for mount in self.router if mount.entry.type == "approle" and not mount.entry.registered]
+
+    def _mount(self, path: str) -> Mount:
+        point = f"auth/{path.strip('/') or _DEFAULT_MOUNT}/"
+        for mount in self._mounts():
+            if mount.point == point:
+                return mount
+        raise NotFound(f"no AppRole auth method is enabled at {point[:128]}")
+
+    async def _find(self, req: CoreRequest, mount: Mount, name: str) -> _Machine:
+        """Raises NotFound, and PermissionDenied unless the caller may read the role. The caller may still not be
+        allowed to see the role ID or the entity."""
+        try:
+            role = (await Subrequests(req).send("read", f"{mount.point}role/{name}")).data
+        except NotFound:
+            raise NotFound(f"no machine named {name[:128]} exists at {mount.point}") from None
+        role_id = (await mount.call_engine(root_view(req), "read", f"role/{name}/role-id")).data["role_id"]
+        entity = await self.identity.entities.by_alias(root_view(req), mount.entry.accessor, role_id, mount.entry)
+        return _Machine(mount, name, role, role_id, entity)
+
+    async def _describe(self, req: CoreRequest, machine: _Machine) -> dict[str, Any]:
+        subrequests, policies = Subrequests(req), set(machine.role["token_policies"] or ())
+        data: dict[str, Any] = {
+            "disabled": False, "entity_id": "", "entity_name": "", "grants": {}, "groups": [], "incomplete": False,
+            "last_login": await self._last_login(req, machine), "mount": machine.mount.entry.path, "name": machine.name,
+        }  # fmt: skip
+        if (entity := machine.entity) is not None:
+            try:
+                stored = (await subrequests.send("read", f"identity/entity/id/{entity.id}")).data
+                data |= {"disabled": entity.disabled, "entity_id": entity.id, "entity_name": entity.name}
+                policies.update(entity.policies)
+                data |= (await subrequests.send("read", f"sys/grants/entity/id/{entity.id}")).data
+                for id_ in stored["group_ids"] or ():
+                    data["groups"].append((await subrequests.send("read", f"identity/group/id/{id_}")).data["name"])
+            except PermissionDenied:
+                data["incomplete"] = True
+        return data | {"policies": sorted(policies - {"default"})}
+
+    async def _last_login(self, req: CoreRequest, machine: _Machine) -> str | None:
+        """Return the latest login that the caller could also find by looking up secret IDs and tokens."""
+        subrequests, mount, times = Subrequests(req), machine.mount, list[str]()
+        lookup = f"role/{machine.name}/secret-id-accessor/lookup"
+        if subrequests.may("update", mount.point + lookup):
+            for accessor in await _secret_id_accessors(req, machine, _MAX_EXAMINED_LOGINS):
+                entry = (await mount.call_engine(self.store, "update", lookup, {"secret_id_accessor": accessor})).data
+                if entry.get("last_updated_time") != entry.get("creation_time"):  # an expired one has neither
+                    times.append(entry["last_updated_time"])
+        if machine.entity is not None and subrequests.may("update", "auth/token/lookup-accessor"):
+            tokens, _ = await self.sessions.first_tokens_of([Scope(machine.entity, {})], _MAX_EXAMINED_LOGINS)
+            times += [rfc3339(token.creation_time) for token in tokens if token.path == f"{mount.point}login"]
+        return max(times, default=None)
+
+    async def _revoke_sessions(self, req: CoreRequest, machine: _Machine) -> tuple[int, list[str]]:
+        """Revoke the sessions from the machine's auth method. Returns their number, and warnings."""
+        if machine.entity is None:
+            return 0, []
+        # An entity with other aliases may be a user, whose other sessions must stay valid.
+        mounts = {machine.mount.entry.accessor} if len(machine.entity.aliases) > 1 else None
+        revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, machine.entity, mounts)
+        return revoked.sessions, revoked.warnings
+
+    async def _issue_code(self, req: CoreRequest, machine: _Machine, p: CodeParams) -> dict[str, Any]:
+        """Generate and wrap a secret ID, and return the response data with its join code."""
+        if not 0 < p.ttl <= _MAX_CODE_TTL_SECONDS:
+            raise InvalidRequest("ttl must be between 1 second and 7 days")
+        address = parse_url(p.address or self.public_url() or self.api_addr())
+        subrequests, path = Subrequests(req), f"{machine.role_path}/secret-id"
+        role_id = (await subrequests.send("read", f"{machine.role_path}/role-id")).data
+        secret_id = await subrequests.send("update", path, {"metadata": f'{{"{JOIN_CODE_METADATA_KEY}": "true"}}'})
+        credential = Response(secret_id.data | role_id | {"mount": machine.mount.entry.path})
+        wrapped = existing((await self.wrapping.wrap(root_view(req), credential, path, p.ttl, req.id)).wrap_info)
+        ca = await self.server_ca() if address.startswith("https:") else ServerCa()
+        return {
+            "address": address,
+            "expire_time": rfc3339(int(wrapped.creation_time + wrapped.ttl)),
+            "join_code": encode_join_code(machine.name, address, req.namespace.path, ca, wrapped.token),
+            "mount": machine.mount.entry.path,
+            "name": machine.name,
+        }
+
+
+async def _visible_role_names(req: CoreRequest, mount: Mount, warnings: dict[str, None]) -> list[str]:
+    """Return the roles that the caller may list and read, and add a warning if there may be others."""
+    subrequests = Subrequests(req, mount.point)
+    try:
+        names = (await subrequests.send("list", "role/", {"limit": _MAX_LISTED_MACHINES + 1})).data["keys"]
+    except NotFound:
+        return []
+    except PermissionDenied:
+        names = None
+    visible = [name for name in names or () if subrequests.may("read", f"role/{name}")]
+    if names is None or len(visible) < len(names):
+        warnings["The list may be incomplete, because you do not have permission to read all AppRoles."] = None
+    return visible
+
+
+async def _secret_id_accessors(req: CoreRequest, machine: _Machine, limit: int) -> list[str]:
+    """This is no subrequest, because a policy's filter must not hide a secret ID from its revocation."""
+    path = f"role/{machine.name}/secret-id"
+    try:
+        return list((await machine.mount.call_engine(root_view(req), "list", path, {"limit": limit})).data["keys"])
+    except NotFound:
+        return []
+
+
+async def _destroy_secret_ids(req: CoreRequest, machine: _Machine) -> None:
+    accessors = await _secret_id_accessors(req, machine, _MAX_REVOKED_SECRET_IDS + 1)
+    if len(accessors) > _MAX_REVOKED_SECRET_IDS:
+        raise InvalidRequest(
+            f"the role has more than {_MAX_REVOKED_SECRET_IDS} secret IDs; remove the machine and add it again"
+        )
+    path, yielder = f"{machine.role_path}/secret-id-accessor/destroy", CooperativeYield()
+    for accessor in accessors:
+        await Subrequests(req).send("update", path, {"secret_id_accessor": accessor})
+        await yielder.maybe_yield()

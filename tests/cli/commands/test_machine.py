@@ -1,0 +1,209 @@
+"""``caveau machine`` against a real server that has its own CA, and the client of a joined host."""
+
+from __future__ import annotations
+
+import datetime
+import json
+import re
+import ssl
+import subprocess
+from pathlib import Path
+
+import hvac
+import pytest
+from caveau.cli.client import ClientError
+from caveau.cli.errors import CommandError
+from caveau.cli.machine_credentials import MachineCredential, load_credential
+from caveau.framework.tls import certificates
+from caveau.server.identity.join_codes import ServerCa, encode_join_code
+from caveau.tests.cli.stub import StubResponse, serving
+from caveau.tests.support.peers import caveau_server, free_port
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
+from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
+
+pytestmark = pytest.mark.slow
+
+LISTENERS = """
+listener "tcp" {{
+  address               = "127.0.0.1:{own}"
+  tls_acme_domains      = ["127.0.0.1"]
+  tls_acme_ca_directory = "pki"
+  tls_acme_cache_path   = "{directory}/certificates"
+}}
+listener "tcp" {{
+  address       = "127.0.0.1:{other}"
+  tls_cert_file = "{files.cert}"
+  tls_key_file  = "{files.key}"
+}}
+"""
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory, certificate):
+    """The server, its CA with the key, and an address that presents another certificate, as a reverse proxy does."""
+    directory, own, other = tmp_path_factory.mktemp("machines"), free_port(), free_port()
+    (directory / "server.hcl").write_text(
+        LISTENERS.format(own=own, other=other, directory=directory, files=certificate)
+    )
+    with caveau_server(f"-config={directory}/server.hcl") as server:
+        client = hvac.Client(server.address, server.token)
+        client.sys.enable_secrets_engine("pki")
+        ca = client.write("pki/root/generate/exported", common_name="Home CA", key_type="ec")["data"]
+        client.write("sys/config/address", address=f"https://127.0.0.1:{own}")
+        client.write_data("secret/data/apps/immich", data={"data": {"password": "hunter2"}})
+        client.adapter.close()
+        until(lambda: _issuer_at(own) == "CN=Home CA")
+        yield server, ca, f"https://127.0.0.1:{other}"
+
+
+def _issuer_at(port):
+    pem = ssl.get_server_certificate(("127.0.0.1", port))
+    return x509.load_pem_x509_certificate(pem.encode()).issuer.rfc4514_string()
+
+
+@pytest.fixture
+def add(caveau, site, monkeypatch):
+    """A function that adds a machine and returns its join code."""
+    monkeypatch.setenv("VAULT_ADDR", site[0].address)
+    monkeypatch.setenv("VAULT_TOKEN", "root")
+    return lambda name: caveau("machine", "add", name, "-read=secret/apps/", "-field=join_code").out
+
+
+def read_password(credential):
+    client = credential.client()
+    token = credential.log_in(client)["client_token"]
+    return client.with_settings(token=token).request_data("GET", "secret/data/apps/immich")["data"]["password"]
+
+
+def test_a_machine_from_its_first_code_to_its_removal(caveau, add):
+    added = caveau("machine", "add", "nas", "-read=secret/apps/", "-read", "secret/typo")
+    assert "caveau run -machine=nas -secret=secret/apps/immich" in added.out
+    assert "No secret was found at secret/typo" in added.err
+    code = re.search(r"caveau1_\S+", added.out)[0]
+    assert "incomplete" in caveau("machine", "join", stdin=code[:-3]).err
+    assert "without arguments" in caveau("machine", "join", code).err
+    assert caveau("machine", "join", stdin=code).code == 0
+    first = load_credential("nas")
+    assert [file.stat().st_mode & 0o777 for file in Path(first.directory).iterdir()] == [0o600]
+    assert "expired or was already used" in caveau("machine", "join", stdin=code).err
+    assert read_password(load_credential("nas")) == "hunter2"
+    assert re.search(r"nas +approle/ +20\S+Z +secret/apps/, secret/typo", caveau("machine", "list").out)
+    assert "machine-nas" in caveau("machine", "show", "nas").out
+
+    revoked, new = (caveau("machine", "new-code", "nas", "-revoke", "-field=join_code").out for _ in range(2))
+    assert "may have been revoked" in caveau("machine", "join", stdin=revoked).err
+    assert load_credential("nas") == first
+    assert caveau("machine", "join", stdin=new).code == 0
+    assert read_password(load_credential("nas")) == "hunter2"
+    removed = caveau("machine", "remove", "nas")
+    assert removed.code == 0
+    assert removed.out.endswith("which it could read:\n  secret/apps/immich\n")
+    with pytest.raises(ClientError, match="invalid role or secret ID"):
+        read_password(load_credential("nas"))
+
+
+def test_a_host_keeps_working_after_the_ca_is_renewed_and_its_old_certificate_has_expired(caveau, add, site):
+    code = add("renewed")
+    assert caveau("write", "pki/root/renew", "not_after=2090-01-01T00:00:00Z").code == 0
+    assert caveau("machine", "join", stdin=code).code == 0
+    credential, key = load_credential("renewed"), load_pem_private_key(site[1]["private_key"].encode(), None)
+    name, years = certificates.common_name("Home CA"), [datetime.datetime(year, 1, 1) for year in (2000, 2010)]
+    expired = certificates.certificate(name, name, key.public_key(), key, *years).public_bytes(Encoding.PEM).decode()
+    for ca_pem in (site[1]["certificate"], expired):
+        assert read_password(credential._replace(ca_pem=ca_pem)) == "hunter2"
+    with pytest.raises(ClientError, match="failed to verify"):
+        read_password(credential._replace(ca_pem=expired, ca_fingerprint="0" * 64))
+
+
+@pytest.mark.parametrize("trust", ["public", "private"])
+def test_another_certificate_must_be_trusted_by_the_host(caveau, add, site, certificate, monkeypatch, trust):
+    code, join = add(trust), ["machine", "join", f"-address={site[2]}"]
+    assert "the join code was not sent" in caveau(*join, stdin=code).err
+    if trust == "public":
+        monkeypatch.setenv("SSL_CERT_FILE", certificate.cert)
+    else:
+        join.append(f"-ca-cert={certificate.cert}")
+    assert caveau(*join, stdin=code).code == 0
+    assert read_password(load_credential(trust)) == "hunter2"
+
+
+def test_another_server_gets_neither_the_code_nor_the_credential(caveau, add, site, https, certificate, monkeypatch):
+    code = add("careful")
+    https.responses = [StubResponse(200, f"{site[1]['certificate']}\n{Path(certificate.cert).read_text()}".encode())]
+    monkeypatch.setenv("VAULT_SKIP_VERIFY", "true")
+    assert caveau("machine", "join", f"-address={https.address}", stdin=code).code == 2
+    assert caveau("machine", "join", stdin=code).code == 0
+    with pytest.raises(ClientError, match="failed to verify"):
+        read_password(load_credential("careful")._replace(address=https.address))
+    received = {(request.path, request.body, *sorted(request.headers)) for request in https.requests}
+    assert received == {("/v1/pki/ca_chain", None, "accept-encoding", "host")}
+
+
+def test_the_code_names_the_namespace_and_the_auth_method(caveau, add):
+    caveau("namespace", "create", "team")
+    caveau("secrets", "enable", "-ns=team", "-path=secret", "kv-v2")
+    caveau("kv", "put", "-ns=team", "secret/apps/immich", "password=of the team")
+    code = caveau("machine", "add", "-ns=team", "-mount=hosts", "-read=secret/", "-field=join_code", "pi").out
+    assert caveau("machine", "join", stdin=code).code == 0
+    assert read_password(load_credential("pi")) == "of the team"
+
+
+def test_the_client_ignores_the_environment_and_redirects(monkeypatch):
+    with serving() as other, serving() as own:
+        own.responses = [StubResponse(307, None, {"Location": f"{other.address}/v1/auth/approle/login"})]
+        for name in ("VAULT_ADDR", "VAULT_PROXY_ADDR", "VAULT_TOKEN", "VAULT_NAMESPACE"):
+            monkeypatch.setenv(name, other.address)
+        with pytest.raises(ClientError, match="not followed"):
+            read_password(MachineCredential("nas", own.address, "", "approle/", "role", "secret"))
+    assert not other.requests
+    assert other.address not in own.requests[0].headers.values()
+
+
+def test_a_credential_for_another_server_is_not_replaced(caveau, add, site):
+    caveau("machine", "join", f"-address={site[0].address}", stdin=add("twice"))
+    code = caveau("machine", "new-code", "twice", "-field=join_code").out
+    assert "already joined" in caveau("machine", "join", stdin=code).err
+    assert caveau("machine", "join", "-name=second", stdin=code).code == 0
+    assert load_credential("twice").address == site[0].address != load_credential("second").address
+
+
+def test_a_code_cannot_choose_a_directory_or_turn_off_tls(caveau, home):
+    with serving() as stub:
+        not_loopback = stub.address.replace("127.0.0.1", "0.0.0.0")  # which still reaches only the stub
+        for name, address, error in (("../x", stub.address, "not a valid name"), ("nas", not_loopback, "-allow-http")):
+            assert error in caveau("machine", "join", stdin=encode_join_code(name, address, "", ServerCa(), "t")).err
+    assert not stub.requests
+    assert not list(home.iterdir())
+
+
+def test_a_credential_must_exist_and_be_private_and_intact(home):
+    with pytest.raises(CommandError, match="has not joined"):
+        load_credential("nas")
+    (directory := home / ".config/caveau-machines/nas").mkdir(parents=True)
+    (directory / "credential.json").write_text("{}")
+    for mode, error in ((0o755, "mode 700"), (0o700, "damaged")):
+        directory.chmod(mode)
+        with pytest.raises(CommandError, match=error):
+            load_credential("nas")
+
+
+@pytest.mark.peer
+def test_the_vault_agent_uses_the_same_role(caveau, add, home, monkeypatch):
+    caveau("machine", "join", stdin=add("agent"))
+    credential = load_credential("agent")
+    for name in ("role_id", "secret_id", "ca_pem"):
+        (home / name).write_text(getattr(credential, name))
+    files = {"role_id_file_path": "role_id", "secret_id_file_path": "secret_id"}
+    template = '{{ (secret "secret/data/apps/immich").Data.data.password }}'
+    config = {
+        "vault": {"address": credential.address, "ca_cert": "ca_pem"},
+        "auto_auth": {"method": [{"type": "approle", "config": files}]},
+        "template": [{"contents": template, "destination": "password"}],
+    }
+    (home / "agent.json").write_text(json.dumps(config))
+    for name in ("VAULT_ADDR", "VAULT_TOKEN"):
+        monkeypatch.delenv(name)
+    subprocess.run([find("vault"), "agent", "-config=agent.json", "-exit-after-auth"], cwd=home, check=True, timeout=90)
+    assert (home / "password").read_text() == "hunter2"

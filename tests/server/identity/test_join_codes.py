@@ -1,0 +1,31 @@
+"""The server's join codes, as the CLI decodes them."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.cli.errors import CommandError
+from caveau.cli.join_code import decode_join_code
+from caveau.server.identity.join_codes import ServerCa, encode_join_code
+from caveau.tests.server.harness import Server
+
+CODE = encode_join_code("nas", "https://caveau.example", "team/", ServerCa(), "token")
+
+
+def test_a_code_survives_line_breaks_but_no_truncation():
+    decoded = decode_join_code(f"  {CODE[:30]}\r\n  {CODE[30:]}\n")
+    assert decoded == ("nas", "https://caveau.example", "team/", "", "", "token")
+    for length in range(len(CODE)):
+        with pytest.raises(CommandError, match=r"incomplete|not a join code"):
+            decode_join_code(CODE[:length])
+
+
+async def test_the_fingerprint_is_the_same_after_a_renewal():
+    server = await Server().start()
+    await server.call("update", "sys/mounts/pki", {"type": "pki"})
+    await server.call("update", "pki/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
+    old = ServerCa("pki/", (await server.call("read", "pki/ca_chain")).body)
+    await server.call("update", "pki/root/renew", {"not_after": "2090-01-01T00:00:00Z"})
+    new = ServerCa("pki/", (await server.call("read", "pki/ca_chain")).body)
+    await server.core.stop()
+    assert old != new
+    assert old.fingerprint() == new.fingerprint() != ""
