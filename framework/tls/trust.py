@@ -6,7 +6,8 @@ import os
 import re
 import ssl
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
 from ipaddress import ip_address
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any
@@ -176,7 +177,46 @@ def load_certificate_chain(context: ssl.SSLContext, pem: bytes, password: str = 
 
     Raises ssl.SSLError or ValueError if they are invalid.
     """
-    with NamedTemporaryFile(suffix=".pem") as file:  # OpenSSL reads only files; only its owner can read this one
-        file.write(pem)
-        file.flush()
-        context.load_cert_chain(file.name, password=password)  # None would make OpenSSL prompt for one
+    with key_file(pem, password) as (path, file_password):
+        context.load_cert_chain(path, password=file_password)  # None would make OpenSSL prompt for one
+
+
+@contextmanager
+def key_file(pem: bytes, password: str = "") -> Iterator[tuple[str, str]]:
+    """Yield the path of a file with the certificates and the key in ``pem``, and the password to load it with.
+
+    OpenSSL reads keys only from files. This one is in memory or encrypted, so that a disk never reveals the key.
+    ``password`` decrypts the key in ``pem``. Can raise ValueError if the key is invalid.
+    """
+    with ExitStack() as stack:
+        try:
+            descriptor = getattr(os, "memfd_create")("key")  # noqa: B009
+            stack.callback(os.close, descriptor)
+            path = f"/proc/self/fd/{descriptor}"
+            with open(path, "wb") as memory:
+                memory.write(pem)
+        except (AttributeError, OSError):  # Files in memory need Linux, /proc, and a build of Python that has them.
+            pem, password = _encrypt_key(pem, password)
+            file = stack.enter_context(NamedTemporaryFile(suffix=".pem"))
+            file.write(pem)
+            file.flush()
+            path = file.name
+        yield path, password
+
+
+def _encrypt_key(pem: bytes, password: str) -> tuple[bytes, str]:
+    """Return only the certificates and the key in ``pem``, and the random password that now encrypts the key."""
+    import secrets
+
+    from cryptography.exceptions import UnsupportedAlgorithm
+    from cryptography.hazmat.primitives import serialization
+
+    old_password = password.encode() if b"ENCRYPTED" in pem else b""  # OpenSSL ignores one that is not needed.
+    try:
+        key = serialization.load_pem_private_key(pem, old_password or None, unsafe_skip_rsa_key_validation=True)
+    except (TypeError, UnsupportedAlgorithm) as error:
+        raise ValueError(str(error)) from None
+    new_password = secrets.token_urlsafe(32)
+    encryption = serialization.BestAvailableEncryption(new_password.encode())
+    encrypted = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, encryption)
+    return encrypted + "\n".join(certificates_in(pem.decode("latin-1"))).encode("latin-1"), new_password

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import logging
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -14,6 +15,7 @@ from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
+from ....framework.tls.trust import key_file
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 from .json_statements import parse_json_statement
 from .root_user import Password, RootUser
@@ -26,18 +28,25 @@ with extra("mongodb", "the database plugin for MongoDB"):
     from pymongo.server_description import ServerDescription
     from pymongo.uri_parser import split_options
 
+_log = logging.getLogger(__name__)
+
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
 _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-X509"}
 """The supported authentication mechanisms. The others use cloud credentials, which they look up over the network."""
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
 """Matches the hosts that the driver treats as Unix sockets, after it has removed the port and lowercased them."""
-_VERIFICATION = "(_cert_reqs|_match_hostname|validate|verifycertificate)"
+_VERIFICATION = "(certreqs|matchhostname|validate|verify(cert|certificate|hostname)?|rejectunauthorized)"
 _WEAKENS_TLS = re.compile(
-    rf"(ssl|tls)(=$|{_VERIFICATION}?=(0|f|no|off|cert_none)|insecure|allowinvalid|invalidhostnameallowed|disable).*"
+    rf"[^=]*=(|0|false|no|off)|{_VERIFICATION}?=(0|f|no|off|certnone|disable).*|mode=(none|disable|allow|prefer).*"
+    r"|(insecure|allowinvalid|invalidhostnameallowed|disable|skip|noverify).*"
 )
-"""Matches the options, as ``name=value`` in lower case, that are safe to skip."""
-_IMPLIED_BY_TLS = re.compile(rf"(ssl|tls){_VERIFICATION}?")
-"""Matches the names of the options that ask for no more than the driver does whenever it uses TLS."""
+"""Matches the options that are always safe to skip, in the form that ``_canonical_tls_option`` returns."""
+_IMPLIED_BY_TLS = re.compile(
+    rf"(|{_VERIFICATION}|enabled?|mode|usesystemca|client[^=]*|pem[^=]*|(cert|key|certificate|privatekey)(file)?)=.*"
+    r"|(protocol|min(protocol)?version)=(tlsv?)?1\.?[012]?"
+)
+"""Matches the options that restrict no more than the driver does whenever it uses TLS."""
+_PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?=-----BEGIN |\Z)", re.DOTALL)
 _WRONG_PASSWORD = 18  # A MongoDB error code.
 _REJECTION_CODES = {2, 9, 11, 13, 14, 31, 59, 51003}
 """Error codes for invalid values, types, syntax and commands, for missing permissions, roles and users, and for
@@ -88,12 +97,16 @@ class MongoDb(DatabaseServer):
             raise InvalidRequest("connection_url must have the form mongodb://{{username}}:{{password}}@HOST/admin")
         self._url = parts._replace(netloc=self._hosts).geturl()
         query = _parse_url_options(self._url, files)
-        uses_tls = query.get("tls") == "true" or bool(settings.tls_ca or settings.tls_certificate_key)
-        if ignored_option := _ignored_tls_option(query, uses_tls=uses_tls):
+        has_certificates = settings.tls_ca or settings.tls_certificate_key or query.get("tlscafile")
+        implies_tls = bool(has_certificates) or parts.scheme == "mongodb+srv"
+        uses_tls = query.get("tls") == "true" or (implies_tls and query.get("tls") != "false")
+        if ignored_option := _ignored_tls_option(self._url, uses_tls=uses_tls, is_off=query.get("tls") == "false"):
             self.config_error = (
-                f"connection_url: the option {ignored_option[:64]!r} or its value is not supported: "
-                "use tls=true, and set tls_ca and tls_certificate_key"
+                f"connection_url: the option {ignored_option[:64]!r} or its value is not supported, or is cancelled by "
+                "a repetition: use tls=true once, and set tls_ca and tls_certificate_key"
             )
+            _log.warning("%s: %s", self._name, self.config_error)  # A stored connection keeps working.
+        self._key_password = query.get("tlscertificatekeyfilepassword", "")
         mechanism = query.get("authmechanism", "").upper()
         if mechanism not in _MECHANISMS:
             raise InvalidRequest(f"connection_url: authMechanism {mechanism[:64]!r} is not supported")
@@ -238,15 +251,15 @@ class MongoDb(DatabaseServer):
         """Create a client without connecting. This reads files, so do not call it on the event loop."""
         options: dict[str, Any] = {**_CLIENT_OPTIONS, "server_selector": self._select_permitted_servers, **overrides}
         with contextlib.ExitStack() as stack:
-            for option, text in (
-                ("tlsCAFile", self._settings.tls_ca), ("tlsCertificateKeyFile", self._settings.tls_certificate_key),
-            ):  # fmt: skip
-                if text:  # the driver accepts only files, and reads them now
-                    file = stack.enter_context(tempfile.NamedTemporaryFile(suffix=".pem"))
-                    file.write(text.encode())
-                    file.flush()
-                    options[option] = file.name
             try:
+                if self._settings.tls_ca:  # The driver accepts only files, and reads them now.
+                    file = stack.enter_context(tempfile.NamedTemporaryFile(suffix=".pem"))
+                    file.write(_PRIVATE_KEY.sub("", self._settings.tls_ca).encode())  # It can be a whole bundle.
+                    file.flush()
+                    options["tlsCAFile"] = file.name
+                if pem := self._settings.tls_certificate_key.encode():
+                    path, password = stack.enter_context(key_file(pem, self._key_password))
+                    options |= {"tlsCertificateKeyFile": path, "tlsCertificateKeyFilePassword": password}
                 return pymongo.AsyncMongoClient(self._url, **options)
             except (PyMongoError, OSError, ValueError, TypeError) as error:
                 raise InvalidRequest(f"connection_url, tls_ca or tls_certificate_key: {error}") from None
@@ -292,20 +305,36 @@ def _parse_url_options(url: str, files: ServerFiles) -> Mapping[str, str]:
     return options
 
 
-def _ignored_tls_option(options: Mapping[str, str], *, uses_tls: bool) -> str:
-    """Return a TLS option that the driver would skip, such as Go's ``sslCertificateAuthorityFile``, or ""."""
-    for name, value in options.items():
-        is_harmless = _WEAKENS_TLS.fullmatch(f"{name}={value.lower()}") or (
-            uses_tls and _IMPLIED_BY_TLS.fullmatch(name)
-        )
-        if name.startswith(("ssl", "tls")) and not is_harmless:
-            try:
-                URI_OPTIONS_VALIDATOR_MAP[name](name, value)
-            except (KeyError, ValueError):
-                return name
-            except OSError:  # The driver reports a file that cannot be read.
-                continue
+def _ignored_tls_option(url: str, *, uses_tls: bool, is_off: bool) -> str:
+    """Return a restricting TLS option that the driver would skip, such as Go's ``sslCertificateAuthorityFile``, or "".
+
+    ``is_off`` is whether the URL disables TLS explicitly.
+    """
+    pairs = [pair.partition("=") for pair in re.split("[&;]", url.partition("?")[2])]
+    options = [(name.lower(), unquote_plus(value)) for name, _, value in pairs if name.lower()[:3] in ("ssl", "tls")]
+    last_values = dict(options)  # The driver sees only these.
+    for name, value in options:
+        option = _canonical_tls_option(name, value)
+        if (
+            _WEAKENS_TLS.fullmatch(option)
+            or (uses_tls and _IMPLIED_BY_TLS.fullmatch(option))
+            or (is_off and re.match(f"{_VERIFICATION}=", option))
+        ):
+            continue
+        if _WEAKENS_TLS.fullmatch(_canonical_tls_option(name, last_values[name])):
+            return name
+        try:
+            URI_OPTIONS_VALIDATOR_MAP["tls" if name == "ssl" else name](name, last_values[name])
+        except (KeyError, ValueError):
+            return name
+        except OSError:  # The driver reports a file that cannot be read.
+            continue
     return ""
+
+
+def _canonical_tls_option(name: str, value: str) -> str:
+    """Return ``name=value`` without what differs between drivers: the prefix ssl or tls, case, and separators."""
+    return re.sub("[-_]", "", f"{name[3:]}={value}".lower())
 
 
 def _is_login_rejected(error: Exception) -> bool:

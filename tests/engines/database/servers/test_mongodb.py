@@ -297,3 +297,38 @@ async def test_a_replica_set_cannot_send_commands_to_a_forbidden_socket(allowed,
             await database.close()
             await asyncio.to_thread(socket.unlink)
     assert commands == ([True] if allowed else [])
+
+
+@pytest.mark.filterwarnings("ignore:Duplicate URI option")
+@pytest.mark.parametrize("options", [
+    "tls=true&tls=", "tls=true;TLS=false", "ssl=true&ssl=0", "tls=true&tls=x", "tls=1&tls=", "sslmode=require",
+    "tls=false&sslmode=verify-full", "sslEnabled=true", "tls=true&sslProtocol=TLSv1_3", "tls=true&ssl_ca_certs=ca.pem",
+    "tls=true&sslCA=ca.pem&sslCA=",
+])  # fmt: skip
+def test_a_restricting_tls_option_is_not_skipped(users, options):
+    assert MongoDb({"connection_url": f"mongodb://db.example/?{options}"}).config_error
+
+
+@pytest.mark.filterwarnings("ignore:Duplicate URI option")
+@pytest.mark.parametrize("options", [
+    "sslmode=disable", "sslmode=prefer", "ssl-mode=DISABLED", "sslEnabled=false", "tlsSkipVerify=true", "sslCA=",
+    "ssl=false&sslValidate=true", "ssl=true&sslmode=require", "tls=true&sslProtocol=TLSv1.2", "tls=false&tls=true",
+    "tls=true&tlsUseSystemCA=true", "tls=true&sslClientCertificateKeyPassword=x", "ssl_cert_reqs=CERT_NONE",
+])  # fmt: skip
+def test_tls_options_that_restrict_nothing_are_accepted(users, options):
+    assert not MongoDb({"connection_url": f"mongodb://db.example/?{options}"}).config_error
+
+
+@pytest.mark.peer
+async def test_a_revoked_user_loses_its_session_but_not_its_data(database):
+    server = MongoDb(database.settings)
+    for name in ("writer", "reader"):
+        await server.create(['{"db": "shop", "roles": ["readWrite"]}'], name, Credential("pass"), 0)
+    connect = partial(server._create_client, password="pass", authSource="shop")
+    async with connect(username="writer") as writer, connect(username="reader") as reader:
+        await writer.shop.orders.insert_one({"_id": 1})
+        await server.drop((), "writer")
+        with pytest.raises(OperationFailure):
+            await writer.shop.orders.find_one()
+        assert await reader.shop.orders.find_one() == {"_id": 1}
+    await server.close()
