@@ -18,7 +18,7 @@ from ....framework.host.optional_packages import extra
 from ....framework.messages import Advice
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import load_client_certificate, tls_context
-from . import NO_CREDENTIAL, Credential, Refused
+from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused
 from .blocking import BlockingServer
 from .root_user import RootSettings
 from .statements import MYSQL, decode_statements, fill_placeholders, placeholder_values, redact_secret, sql_quote
@@ -70,7 +70,8 @@ class Settings(RootSettings):
 def _reject_cleartext_login(connection: object) -> NoReturn:
     raise pymysql.OperationalError(
         pymysql.constants.CR.CR_AUTH_PLUGIN_CANNOT_LOAD,
-        "the database requests the password in clear text, which allowCleartextPasswords=false forbids",
+        "the database requests the password in clear text: set allowCleartextPasswords=true in connection_url, or "
+        "omit that parameter and use tls=true",
     )
 
 
@@ -101,7 +102,10 @@ class MySql(BlockingServer):
         self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
         self._init_command = _build_init_command(parameters)
         disabled = {name for name, value in parameters.items() if value.lower() in ("0", "false")}
-        self._forbidden_logins = _CLEARTEXT_LOGIN_METHODS if "allowCleartextPasswords" in disabled else ()
+        self._cleartext_with_tls = "allowCleartextPasswords" not in disabled
+        self._cleartext_without_tls = self._cleartext_with_tls and (
+            match["network"] == "unix" or parameters.get("allowCleartextPasswords", "").lower() in ("1", "true")
+        )
         if "allowNativePasswords" in disabled:  # PyMySQL uses that method in its first packet, and has no hook there.
             self.warnings = [Advice(f"connection_url: {_NATIVE_PASSWORDS_WARNING}")]
             _log.warning("%s: %s", self._name, _NATIVE_PASSWORDS_WARNING)  # most clients receive no advice
@@ -126,16 +130,43 @@ class MySql(BlockingServer):
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Run the revocation ``statements`` or, if there are none, drop the user's accounts for all hosts. Does nothing
-        if the user does not exist.
+        if the user does not exist. If that fails, the user is locked out before the error is raised.
         """
         try:
             accounts = await self._accounts(username)
         except Refused:  # Assume the usual host '%'. If the user has another one, the database rejects the statement.
             accounts = [f"{sql_quote(username, chr(39))}@'%'"]
-        if accounts and statements:
-            await self.run_statements(statements, username)
-        elif accounts:
-            await self._run([f"DROP USER {', '.join(accounts)}"])
+        if not accounts:
+            return
+        try:
+            if statements:
+                await self.run_statements(statements, username)
+            else:
+                await self._run([f"DROP USER {', '.join(accounts)}"])
+        except (DatabaseFailed, InvalidRequest):  # For example, MySQL does not drop the definer of a view.
+            await self._lock_out(username, ", ".join(accounts), revoke=not statements)
+            raise
+
+    async def _lock_out(self, username: str, accounts: str, *, revoke: bool) -> None:
+        """Lock a user's accounts, and close its sessions if the root user may.
+
+        ``revoke`` also removes its privileges, after which a retry of an operator's own REVOKE would always fail.
+        """
+        await self._close_sessions(username)  # A query of the grant tables blocks all changes to accounts.
+        revocations = [f"REVOKE ALL PRIVILEGES, GRANT OPTION FROM {accounts}"] if revoke else []
+        for statement in (f"ALTER USER {accounts} ACCOUNT LOCK", *revocations):
+            try:
+                await self._run([statement])
+            except DatabaseFailed as error:
+                _log.warning("failed to disable the user %r: %s", username, error)
+        await self._close_sessions(username)
+
+    async def _close_sessions(self, username: str) -> None:
+        query = f"SELECT id FROM information_schema.processlist WHERE user = BINARY {sql_quote(username, chr(39))}"  # noqa: S608
+        with suppress(DatabaseFailed):
+            for (session,) in await self._run([query]):
+                with suppress(DatabaseFailed):  # It has closed, or the root user lacks the privilege.
+                    await self._run([f"KILL {int(session)}"])
 
     async def _accounts(self, username: str) -> list[str]:
         """Return the quoted ``'user'@'host'`` accounts of a user. Raises Refused if the root user may not list them."""
@@ -212,18 +243,19 @@ class MySql(BlockingServer):
             charset="utf8mb4",
             autocommit=True,
             init_command=self._init_command,
-            auth_plugin_map=dict.fromkeys(self._forbidden_logins, _reject_cleartext_login),
             connect_timeout=_CONNECT_TIMEOUT_SECONDS,
             read_timeout=_RESPONSE_TIMEOUT_SECONDS,
             write_timeout=_RESPONSE_TIMEOUT_SECONDS,
             client_flag=pymysql.constants.CLIENT.MULTI_STATEMENTS,
         )
-        try:
-            return connect(ssl=self._tls) if self._tls else connect(ssl_disabled=True)
-        except pymysql.OperationalError as error:
-            if self._needs_tls or error.args[0] != _NO_TLS:
-                raise
-            return connect(ssl_disabled=True)
+        no_cleartext = dict.fromkeys(_CLEARTEXT_LOGIN_METHODS, _reject_cleartext_login)
+        if self._tls:
+            try:
+                return connect(ssl=self._tls, auth_plugin_map={} if self._cleartext_with_tls else no_cleartext)
+            except pymysql.OperationalError as error:
+                if self._needs_tls or error.args[0] != _NO_TLS:
+                    raise
+        return connect(ssl_disabled=True, auth_plugin_map={} if self._cleartext_without_tls else no_cleartext)
 
     def is_login_rejected(self, error: Exception) -> bool:
         return isinstance(error, pymysql.OperationalError) and error.args[0] in _LOGIN_REJECTED_CODES

@@ -78,7 +78,10 @@ class PasswordCollector(socketserver.StreamRequestHandler):
 
     def handle(self):
         capabilities = b"\1\x82" + b"\x2d\2\0" + b"\x08\0"  # protocol 4.1 with plugins, around the charset and status
-        self.exchange(0, b"\x0a8.0.0\0" + bytes(13) + capabilities + b"\x15" + bytes(23) + b"mysql_native_password\0")
+        greeting = b"\x0a8.0.0\0" + bytes(13) + capabilities + b"\x15" + bytes(23) + b"mysql_native_password\0"
+        if not self.exchange(0, greeting):  # The client prefers TLS, and connects again without it.
+            self.server.handle_request()
+            return
         self.server.received.append(self.exchange(2, b"\xfe" + self.server.method + b"\0\5Password: "))
 
     def exchange(self, sequence, packet):
@@ -102,11 +105,6 @@ def test_mysql_gets_no_cleartext_password_if_the_url_forbids_it(release, api, me
     received = collect_password(api, method, "allowCleartextPasswords=false")
     with release.fixed():
         assert b"hunter2" not in received
-
-
-@compared_with(V0_4)
-def test_mysql_gets_a_cleartext_password_otherwise(api):
-    assert collect_password(api, b"mysql_clear_password", "") == b"hunter2\0"
 
 
 def is_reloaded(release, tmp_path, setting):

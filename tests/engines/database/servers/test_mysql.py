@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import threading
 import time
@@ -374,3 +375,49 @@ async def test_addresses_that_cannot_exist():
         MySql({"connection_url": "a:b@tcp(127.0.0.1:99999)/"})
     with pytest.raises(DatabaseFailed, match=r"MySQL at a\.\.b"):  # rejected before any DNS lookup
         await MySql({"connection_url": "a:b@tcp(a..b)/"}).verify()
+
+
+@pytest.mark.peer
+async def test_the_definer_of_a_view_loses_its_access(database, server):
+    await server._run([
+        "CREATE DATABASE views; CREATE TABLE views.t (a int); CREATE USER modest IDENTIFIED BY 'first'",
+        "GRANT CREATE USER ON *.* TO modest; GRANT SELECT ON mysql.* TO modest",
+    ])  # fmt: skip
+    await server.create([CREATE, "GRANT ALL ON views.* TO '{{name}}'"], "author", Credential("first"), 0)
+    author, root = (
+        MySql({**database.settings, "username": name, "password": "first"}) for name in ("author", "modest")
+    )
+    await author._run(["CREATE VIEW views.v AS SELECT * FROM views.t"])
+    with pytest.raises(DatabaseFailed, match="definer") if database.is_mysql else contextlib.nullcontext():
+        await root.drop((), "author")
+    assert not await server.can_log_in("author", "first")
+    with pytest.raises(DatabaseFailed, match="definer"):
+        await server._run(["SELECT * FROM views.v"])
+
+
+@pytest.mark.peer
+async def test_a_user_who_makes_the_statements_fail_is_locked_out(database, server):
+    grant, revoke = "GRANT ALL ON rented.* TO '{{name}}'", "DROP DATABASE rented; DROP USER '{{name}}'"
+    await server.create([CREATE, "CREATE DATABASE rented", grant], "tenant", Credential("pass"), 0)
+    with await asyncio.to_thread(database.connect, "tenant", "pass") as session:
+        await asyncio.to_thread(session.query, "DROP DATABASE rented")
+        with pytest.raises(DatabaseFailed, match="doesn't exist"):
+            await server.drop([revoke], "tenant")
+        with pytest.raises(pymysql.OperationalError):
+            await asyncio.to_thread(session.query, "SELECT 1")
+    assert not await server.can_log_in("tenant", "pass")
+
+
+@pytest.mark.peer
+async def test_a_user_who_locks_the_grant_tables_is_locked_out(database, server):
+    await server.create([CREATE, "GRANT LOCK TABLES ON mysql.* TO '{{name}}'"], "backup", Credential("pass"), 0)
+    waiting = "SELECT id FROM information_schema.processlist WHERE info LIKE 'DROP USER%' AND state LIKE 'Waiting%'"
+    with await asyncio.to_thread(database.connect, "backup", "pass") as session:
+        await asyncio.to_thread(session.query, "LOCK TABLES mysql.user READ")
+        revocation = asyncio.create_task(server.drop((), "backup"))
+        while not (blocked := await server._run([waiting])):
+            assert not revocation.done()
+        await server._run([f"KILL {blocked[0][0]}"])  # instead of waiting for the timeout
+        with pytest.raises(DatabaseFailed):
+            await revocation
+        assert not await server.can_log_in("backup", "pass")
