@@ -125,12 +125,15 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
         """Delete the objects of a lease or, after a failed request, the object that owns the others."""
         if lease.internal["objects"]:
             server = await self.api_server()
-            for path in lease.internal["objects"]:
+            errors = []
+            for path in lease.internal["objects"]:  # Deleting any of them ends the access, so all are tried.
                 try:
                     await server.request("DELETE", path)
                 except ApiError as error:
                     if error.upstream_status != 404:  # 404: already deleted
-                        raise
+                        errors.append(error)
+            if errors:
+                raise errors[0]
 
 
 async def _resolve_namespace(server: ApiServer, role: Role, requested: str) -> str:

@@ -157,7 +157,7 @@ class Elasticsearch(DatabaseServer):
         """Delete the user and the role of the same name, if they exist. ``statements`` is ignored."""
         paths = await self._security_paths()
         async with self._write_lock(paths):
-            for path in (paths.roles, paths.users):
+            for path in (paths.users, paths.roles):  # The user may have other roles, so it goes first.
                 await self._run("DELETE", path + quote(username, safe=""))
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:

@@ -52,17 +52,20 @@ class _Statements:
     find: str
     set_password: str
     drop: str
+    disable: str
 
 
 _LOGINS = _Statements(
     "SELECT name FROM sys.server_principals WHERE name = '{{name}}'",
     "ALTER LOGIN [{{name}}] WITH PASSWORD = '{{password}}'",
     "DROP LOGIN [{{name}}]",
+    "ALTER LOGIN [{{name}}] DISABLE",
 )
 _CONTAINED_USERS = _Statements(
     "SELECT name FROM sys.database_principals WHERE name = '{{name}}'",
     "ALTER USER [{{name}}] WITH PASSWORD = '{{password}}'",
     "DROP USER [{{name}}]",
+    "REVOKE CONNECT FROM [{{name}}]",
 )
 
 _FIND_DROPPABLE_USER = (
@@ -126,7 +129,12 @@ class SqlServer(BlockingServer):
         if not await self.exists(username):
             return
         if statements or self._contained:
-            await self.run_statements(statements or (self._statements.drop,), username)
+            try:
+                await self.run_statements(statements or (self._statements.drop,), username)
+            except (DatabaseFailed, InvalidRequest):  # For example, the owner of a schema cannot be dropped.
+                with contextlib.suppress(DatabaseFailed):
+                    await self.run_statements((self._statements.disable,), username)
+                raise
         else:
             await self._run(lambda execute: _drop_login(execute, username), autocommit=True)
 
@@ -239,7 +247,7 @@ def _drop_login(execute: Execute, name: str) -> None:
     def run(batch: str) -> list[Any]:
         return execute(fill_placeholders(batch, {"name": name}, TSQL))
 
-    run("ALTER LOGIN [{{name}}] DISABLE")
+    run(_LOGINS.disable)
     for session in run("SELECT session_id FROM sys.dm_exec_sessions WHERE original_login_name = '{{name}}'"):
         with contextlib.suppress(mssql_python.Error):  # The session has already closed.
             execute(f"KILL {session}")

@@ -216,6 +216,8 @@ class Session(socketserver.BaseRequestHandler):
                 self.users[user] = values[1]
             case "ALTER USER [] WITH PASSWORD = ''" if user in self.users:
                 self.users[user] = values[1]
+            case "REVOKE CONNECT FROM []" if user in self.users:
+                self.users[user] = ""
             case "DROP USER []" if user in self.users:
                 del self.users[user]
             case "GRANT SELECT , INSERT ON SCHEMA : : dbo TO []" if user in self.users:

@@ -6,7 +6,8 @@ import asyncio
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.tests.engines.kubernetes.conftest import CREATOR
 from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
@@ -246,3 +247,11 @@ async def test_a_mount_is_removed_with_all_it_has_created(server: Server, api):
     await create(server, GENERATED)
     await server.call("delete", "sys/mounts/kubernetes")
     assert created_objects(api) == {}
+
+
+async def test_the_account_is_deleted_even_if_its_binding_cannot_be(server, api):
+    response = await create(server, BOUND)
+    api.objects.allow(CREATOR, {"apiGroups": [""], "resources": ["serviceaccounts"], "verbs": ["delete"]})
+    with pytest.raises(CaveauError, match="forbidden"):
+        await revoke(server, response)
+    assert list(created_objects(api)) == ["rolebindings"]

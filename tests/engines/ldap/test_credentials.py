@@ -145,3 +145,13 @@ async def test_invalid_roles_are_rejected(accounts):
             await accounts("update", "role/x", {**good, **settings})
     with pytest.raises(NotFound):
         await accounts("read", "creds/x")
+
+
+async def test_an_account_that_cannot_be_deleted_can_lose_its_password(accounts, issue):
+    disable = accounts.deletion.replace("changetype: delete", "changetype: modify\ndelete: userPassword")
+    await accounts("update", "role/team/web", deletion_ldif=f"{disable}\n{accounts.deletion}")
+    response = await issue()
+    await accounts.add(f"child,uid={response.data['username']}")
+    with pytest.raises(CaveauError, match="notAllowedOnNonLeaf"):
+        await accounts.end(response.lease_id)
+    assert not await accounts.login(response.data["username"], response.data["password"])

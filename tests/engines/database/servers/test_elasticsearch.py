@@ -247,3 +247,11 @@ async def test_errors_for_wrong_root_password_and_unreachable_server(database):
 def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Elasticsearch({"url": "https://db.example:9200", "username": "a", "password": "b", **settings})
+
+
+async def test_a_user_is_deleted_even_if_its_role_cannot_be(database, server, create, monkeypatch):
+    await server.create(create, "someone", Credential("First-password"), 0)
+    monkeypatch.setattr(database, "is_authorized", lambda name, path: "/role" not in path)
+    with pytest.raises(DatabaseFailed, match="unauthorized"):
+        await server.drop((), "someone")
+    assert "someone" not in database.users

@@ -246,3 +246,14 @@ async def test_error_names_the_unreachable_server(monkeypatch):
 def test_invalid_addresses_are_rejected(url, message):
     with pytest.raises(InvalidRequest, match=message):
         SqlServer({"connection_url": url})
+
+
+@pytest.mark.parametrize("kind", ["LOGIN", "USER"])
+async def test_a_user_is_disabled_if_the_revocation_fails(database, kind):
+    contained = {**database.settings("encrypt=disable&database=shop", "owner"), "contained_db": True}
+    server = SqlServer(contained if kind == "USER" else database.settings("encrypt=disable"))
+    await server.create([f"CREATE {kind} [someone] WITH PASSWORD = 'Password-1'"], "someone", Credential(), 0)
+    assert await server.can_log_in("someone", "Password-1")
+    with pytest.raises(DatabaseFailed, match="does not exist"):
+        await server.drop([f"DROP {kind} [nobody]"], "someone")
+    assert not await server.can_log_in("someone", "Password-1")
