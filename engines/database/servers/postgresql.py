@@ -18,7 +18,6 @@ from typing import Annotated, Any
 
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.formats.jsontext import loads
 from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.tls.trust import read_certificates
@@ -26,6 +25,7 @@ from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused
 from .connection_pool import ConnectionPool
+from .postgresql_revocation import SAFE_SEARCH_PATH, LockTimeout, Revocation
 from .root_user import RootSettings, RootUser, change_password
 from .statements import decode_statements, fill_placeholders, placeholder_values, redact_secret
 
@@ -51,26 +51,7 @@ _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
 _ROTATION_HINT = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
 _RESET = "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DISCARD TEMP"
 """Resets any session state that the statements have changed, such as the current role."""
-_EXISTS = "SELECT 1 FROM pg_roles WHERE rolname = '{{name}}'"
-_FIND_USER = """
-SELECT json_build_object(
-    'groups', array(
-        SELECT roleid::regrole::text FROM pg_auth_members
-        WHERE member = pg_roles.oid AND pg_has_role(roleid, current_user, 'MEMBER')
-    ),
-    'inherits', (SELECT rolinherit FROM pg_roles WHERE rolname = current_user),
-    'version', current_setting('server_version_num')::int
-) FROM pg_roles WHERE rolname = '{{name}}'"""
-"""Finds a user, and returns the quoted names of its groups that are, or are members of, the root user. ``inherits`` is
-whether the root user inherits the privileges of its groups.
-"""
-_GRANT_TO_ROOT = """GRANT "{{name}}" TO CURRENT_USER"""
-_DROP = (
-    """REASSIGN OWNED BY "{{name}}" TO CURRENT_USER""",
-    """DROP OWNED BY "{{name}}" """,
-    """DROP ROLE "{{name}}" """,
-)
-_INHERIT_OPTION_VERSION = 160000  # Since this version, inheritance is an option of each membership.
+_EXISTS = "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) '{{name}}'"
 
 
 class _Conflict(DatabaseFailed):
@@ -80,12 +61,15 @@ class _Conflict(DatabaseFailed):
 class Session(Connection):
     """A connection without prepared statements, which PgBouncer does not support in its transaction mode."""
 
-    async def fetchval(self, query: str) -> Any:
-        """Return the first value of a query as a string or bool, or None."""
+    async def fetch_column(self, query: str) -> list[str]:
+        """Return the first column of a query as text, without nulls."""
         output = io.BytesIO()  # COPY is the only statement whose rows asyncpg reads without preparing it.
         await self.copy_from_query(query, output=output, format="csv")
-        rows = list(csv.reader(io.StringIO(output.getvalue().decode())))
-        value = rows[0][0] if rows and rows[0] else None
+        return [row[0] for row in csv.reader(io.StringIO(output.getvalue().decode())) if row]
+
+    async def fetchval(self, query: str) -> Any:
+        """Return the first value of a query as a string or bool, or None."""
+        value = next(iter(await self.fetch_column(query)), None)
         return {"t": True, "f": False}.get(str(value), value)
 
 
@@ -158,19 +142,13 @@ class PostgreSql(DatabaseServer):
         """
         if len(username.encode()) > self.max_username_bytes:  # the database would truncate it, and not find this name
             raise InvalidRequest(f"PostgreSQL names must be at most {self.max_username_bytes} bytes long")
+        return await self._has_role(username)
+
+    async def _has_role(self, username: str) -> bool:
         async with self._session() as session:
             # "SELECT" and the number of rows
             status: str = await session.execute(fill_placeholders(_EXISTS, {"name": username}))
         return status != "SELECT 0"
-
-    async def _find_user(self, username: str) -> dict[str, Any] | None:
-        """Return the arguments that ``_default_drop_statements`` needs for a user, or None if the user does not
-        exist.
-        """
-        async with self._session() as session:
-            text = await session.fetchval(fill_placeholders(_FIND_USER, {"name": username}))
-        user_info: dict[str, Any] | None = text and loads(text.encode())
-        return user_info
 
     async def can_log_in(self, username: str, secret: str) -> bool:
         """Return whether PostgreSQL accepts the password ``secret`` for the user, even if the user may not connect to
@@ -194,12 +172,14 @@ class PostgreSql(DatabaseServer):
         await self._run(statements or _EXTEND, username, expiration=expiration)
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        """Drop the user with ``statements``, or with the default revocation statements. Does nothing if the user does
-        not exist.
-        """
-        user_info = await self._find_user(username)
-        if user_info is not None:
-            await self._run(statements or _default_drop_statements(**user_info), username)
+        """Revoke the user with ``statements``, or in the default way. Does nothing if the user does not exist."""
+        if not await self._has_role(username):
+            return
+        revocation = Revocation(username, self._execute, self._query)
+        if statements:
+            await revocation.run_custom(partial(self._run, username=username), statements)
+        else:
+            await revocation.run_default()
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, later
@@ -220,22 +200,23 @@ class PostgreSql(DatabaseServer):
         credential: Credential = NO_CREDENTIAL,
         expiration: float = 0.0,
     ) -> None:
-        """Fill in the placeholders of the statements and run them in one transaction, retrying after conflicts."""
+        """Fill in the placeholders of the statements and run them in one transaction."""
         values = placeholder_values(username, credential, expiration)
         if credential.password and self._hash_passwords:
             values["password"] = scram_hash(credential.password)
-        filled = [fill_placeholders(statement, values) for statement in decode_statements(statements)] or [""]
+        filled = [fill_placeholders(statement, values) for statement in decode_statements(statements)]
+        await self._execute(filled, tuple(statements), values.get("password", ""))
+
+    async def _execute(self, statements: Sequence[str], lock_key: tuple[str, ...], secret: str = "") -> None:
+        """Run statements in one transaction. After a conflict, retry, and serialize the calls with ``lock_key``."""
+        filled = list(statements) or [""]
         # BEGIN and COMMIT are sent with the first and the last statement, which halves the time. Two of the operator's
         # statements are never sent together: unbalanced quotes in one would allow injection through the other's values.
         filled[0] = f"BEGIN; {filled[0]}"
         filled[-1] += f"\n; COMMIT; {_RESET}"  # on its own line, because a statement can end with a comment
-        lock_key = tuple(statements)
         for attempts_left in reversed(range(_MAX_ATTEMPTS)):
             try:
-                async with (
-                    self._statement_locks.get(lock_key, _NO_LOCK),
-                    self._session(values.get("password", "")) as session,
-                ):
+                async with self._statement_locks.get(lock_key, _NO_LOCK), self._session(secret) as session:
                     for statement in filled:
                         await session.execute(statement)
                 return
@@ -244,12 +225,22 @@ class PostgreSql(DatabaseServer):
                     raise
                 self._statement_locks.setdefault(lock_key, asyncio.Lock())
 
+    async def _query(self, query: str) -> list[str]:
+        """Return the first column of a query of the system catalogs."""
+        async with self._session() as session:
+            await session.execute(f"BEGIN; {SAFE_SEARCH_PATH}")
+            column: list[str] = await session.fetch_column(query)
+            await session.execute("COMMIT")
+        return column
+
     @contextlib.asynccontextmanager
     async def _session(self, secret: str = "") -> AsyncIterator[Any]:
         """Yield a pooled connection of the root user, and convert driver errors, redacting ``secret`` from them."""
         try:
             async with self._pool.acquire(self._connect) as session:
                 yield session
+        except asyncpg.LockNotAvailableError as error:
+            raise LockTimeout(self._format_error(error, secret)) from None
         except _DRIVER_ERRORS as error:
             error_type = _Conflict if isinstance(error, _CONFLICT_ERRORS) else DatabaseFailed
             raise (Refused if isinstance(error, _REJECTION_ERRORS) else error_type)(
@@ -273,27 +264,6 @@ class PostgreSql(DatabaseServer):
         return f"PostgreSQL at {self._url.host}: {redact_secret(text, secret)}" + (
             f" (SQLSTATE {state})" if state else ""
         )
-
-
-def _default_drop_statements(groups: Sequence[str], *, inherits: bool, version: int) -> list[str]:
-    """Return the default statements that drop a user and reassign its objects to the root user.
-
-    Reassigning requires the privileges of both roles, so the root user first becomes a member of the user. The
-    arguments come from ``_FIND_USER``.
-    """
-    # Memberships cannot be circular, so the user must first leave the groups that lead to the root user.
-    revocations = [f'REVOKE {group} FROM "{{{{name}}}}"' for group in groups]
-    if version >= _INHERIT_OPTION_VERSION:
-        return [*revocations, f"{_GRANT_TO_ROOT} WITH INHERIT TRUE", *_DROP]
-    if inherits:
-        return [*revocations, _GRANT_TO_ROOT, *_DROP]
-    return [
-        *revocations,
-        _GRANT_TO_ROOT,
-        "ALTER ROLE CURRENT_USER INHERIT",
-        *_DROP,
-        "ALTER ROLE CURRENT_USER NOINHERIT",
-    ]
 
 
 def _build_tls_context(settings: Settings, url: Url) -> ssl.SSLContext:

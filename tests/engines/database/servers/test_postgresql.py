@@ -57,16 +57,6 @@ async def test_every_form_of_a_connection_string(databases, postgresql, text, pa
     await server.close()
 
 
-async def test_owned_objects_are_reassigned(databases, server):
-    await server.create(
-        [CREATE, 'GRANT CREATE ON SCHEMA public TO "{{name}}"'], "owner", Credential("pass"), time.time() + HOUR
-    )
-    await databases.sql("CREATE TABLE kept AS SELECT 1; ALTER TABLE kept OWNER TO owner")
-    await server.drop((), "owner")
-    assert await databases.sql("SELECT tableowner FROM pg_tables WHERE tablename = 'kept'") == [("manager",)]
-    await databases.sql("DROP TABLE kept")
-
-
 @pytest.mark.advisory("CVE-2026-39946")
 async def test_the_name_of_a_schema_is_not_executed_when_a_user_is_revoked(databases, server):
     schemas = ('"x; DROP TABLE bystander; --"', '"x""; DROP TABLE bystander; --"')
@@ -85,12 +75,11 @@ async def test_noinherit_root_user_removes_users(databases, postgresql):
     url = postgresql.url("postgres", "{{username}}", "{{password}}")
     server = PostgreSql({"connection_url": url, "username": databases.root, "password": "first"})
     await server.create([CREATE], "apart", Credential("pass"), time.time() + HOUR)
-    await databases.sql("CREATE TABLE apart (); ALTER TABLE apart OWNER TO apart")
+    await databases.sql("ALTER DEFAULT PRIVILEGES FOR ROLE apart GRANT SELECT ON TABLES TO PUBLIC")
     await server.drop((), "apart")
-    assert await databases.sql("SELECT tableowner FROM pg_tables WHERE tablename = 'apart'") == [(databases.root,)]
+    assert not await server.exists("apart")
     assert await databases.sql(f"SELECT rolinherit FROM pg_roles WHERE rolname = '{databases.root}'") == [(False,)]
     await server.close()
-    await databases.sql("DROP TABLE apart")
 
 
 async def test_members_of_the_root_role_are_removed(databases, postgresql):
@@ -102,6 +91,7 @@ async def test_members_of_the_root_role_are_removed(databases, postgresql):
     for group in (databases.root, '"the group"'):
         with pytest.raises(Refused, match="permission denied") if is_new else contextlib.nullcontext():
             await server.create([CREATE, f"GRANT {group} TO heir"], "heir", Credential("pass"), time.time() + HOUR)
+            await databases.sql("ALTER DEFAULT PRIVILEGES FOR ROLE heir GRANT SELECT ON TABLES TO PUBLIC")
         await server.drop((), "heir")
         assert not await server.exists("heir")
     await server.close()
