@@ -36,6 +36,7 @@ from ..framework import (
     name_wire,
     patch,
     read,
+    record_class,
     recover,
     renew,
     revoke,
@@ -55,5 +56,5 @@ __all__ = [
     "Params", "PermissionDenied", "ReadView", "RepairRules", "Request", "Response", "RoleName", "Settings",
     "StoredRole", "StoredRoles", "System", "TokenParams", "TokenSettings", "Unavailable", "View", "dataclass", "delete",
     "existing", "head", "is_same_account", "later_field", "list_", "list_response", "name_wire", "new_uid", "patch",
-    "read", "recover", "renew", "revoke", "route", "scan", "token_uid", "update",
+    "read", "record_class", "recover", "renew", "revoke", "route", "scan", "token_uid", "update",
 ]  # fmt: skip
