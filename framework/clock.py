@@ -9,6 +9,7 @@ The system time can be wrong, and can jump in either direction. A ``Clock`` ther
 
 from __future__ import annotations
 
+import math
 import re
 import sys
 import time
@@ -73,8 +74,12 @@ class Clock:
         return Moment(self.time(), self.monotonic())
 
     def age_of(self, moment: Moment) -> float:
-        """Return the seconds since ``moment``. Setting the system time does not affect them."""
-        return self.monotonic() - moment.monotonic
+        """Return the seconds since ``moment``, or infinity if the clock has been set back far behind it.
+
+        Use this for a penalty, which the wrong time may have caused, and which every restart would otherwise renew
+        until its date has come.
+        """
+        return math.inf if is_from_future(moment.time, self.time()) else self.monotonic() - moment.monotonic
 
     def time_at(self, monotonic: float) -> float:
         """Convert a reading of ``monotonic`` to seconds since the epoch."""
@@ -123,14 +128,29 @@ class FakeClock(Clock):
 
 
 class _PlainClock(Clock):
+    """Adds the methods of ``Clock`` to another object, which keeps all state."""
+
     def __init__(self, source: Any) -> None:
-        self._source = source
+        vars(self)["_source"] = source
 
     def time(self) -> float:
         return float(self._source.time())
 
     def __getattr__(self, name: str) -> Any:
-        return getattr(self._source, name)
+        return getattr(object.__getattribute__(self, "_source"), name)  # a copy has no source at first
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        # A patched method stays here. On the source, undoing the patch would make ``time`` call itself.
+        if hasattr(Clock, name):
+            vars(self)[name] = value
+        else:
+            setattr(self._source, name, value)
+
+    def __delattr__(self, name: str) -> None:
+        if name in vars(self):
+            del vars(self)[name]
+        else:
+            delattr(self._source, name)
 
 
 def as_clock(source: Any) -> Clock:

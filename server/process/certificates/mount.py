@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import hashlib
+import math
 from collections.abc import Sequence
 from functools import partial
 
@@ -23,6 +24,7 @@ from ...namespaces.tenant import Tenant
 from .pair import CertificatePair, CertificateRequest
 
 _CERTIFICATE_TTL_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long
+_MAX_CERTIFICATE_TTL_SECONDS = 820 * 86400  # Apple's clients reject a lifetime of more than 825 days
 _TOKEN_TTL_SECONDS = 60
 STORAGE_PREFIX = f"{ROOT.prefix}sys/certificate/"
 
@@ -35,15 +37,18 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
     if tenant is None:
         raise Unavailable("the server is sealed")
     key = STORAGE_PREFIX + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
+    postdated = None
     if (shared := await tenant.store.get(key)) is not None:
         pair = CertificatePair(shared)
-        if pair.renewal_time(names, path) > tenant.clock.time() and not await is_rejected_by_clients(
-            tenant, path, pair
-        ):
-            return pair
+        if pair.renewal_time(names, path) > tenant.clock.time() and not await _is_withdrawn(tenant, path, pair):
+            if not _is_postdated(tenant, pair):
+                return pair
+            # Either the clock was ahead then, or it is behind now. Clients accept a replacement in both cases only if
+            # it expires no earlier.
+            postdated = pair.certificate
     if not tenant.namespaces.active:
         raise Unavailable("the active node has not issued a certificate yet")
-    return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key)
+    return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key, postdated)
 
 
 async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]) -> Sequence[str]:
@@ -78,20 +83,30 @@ async def is_rejected_by_clients(tenant: Tenant | None, path: str, pair: Certifi
     """
     if tenant is None or not pair.was_requested:
         return False
-    if pair.certificate.not_valid_before_utc.timestamp() > tenant.clock.time():
-        return True
-    number = pair.certificate.serial_number
-    serial = number.to_bytes((number.bit_length() + 7) // 8).hex(":")
+    return _is_postdated(tenant, pair) or await _is_withdrawn(tenant, path, pair)
+
+
+def _is_postdated(tenant: Tenant, pair: CertificatePair) -> bool:
+    return pair.certificate.not_valid_before_utc.timestamp() > tenant.clock.time()
+
+
+async def _is_withdrawn(tenant: Tenant, path: str, pair: CertificatePair) -> bool:
+    """Return whether the certificate was revoked, or its issuer replaced."""
     try:
         call_mount = partial(_get_mount(tenant.router, path).call_engine, tenant.store)
         with contextlib.suppress(NotFound):  # the mount has been replaced
-            if (await call_mount("read", f"cert/{serial}")).data["revocation_time"]:
+            if (await call_mount("read", f"cert/{_serial(pair.certificate)}")).data["revocation_time"]:
                 return True
         ids = (await call_mount("list", "issuers")).data["keys"]
         issuers = [(await call_mount("read", f"issuer/{issuer_id}/pem")).body or b"" for issuer_id in ids]
     except CaveauError:
         return False
     return not any(_has_issued(x509.load_pem_x509_certificate(issuer_pem), pair.certificate) for issuer_pem in issuers)
+
+
+def _serial(certificate: x509.Certificate) -> str:
+    number = certificate.serial_number
+    return number.to_bytes((number.bit_length() + 7) // 8).hex(":")
 
 
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
@@ -110,24 +125,38 @@ def _get_mount(router: Router, path: str) -> Mount:
     return mount
 
 
-async def _sign(tenant: Tenant, path: str, request: CertificateRequest, key: str) -> CertificatePair:
+async def _sign(
+    tenant: Tenant, path: str, request: CertificateRequest, key: str, postdated: x509.Certificate | None
+) -> CertificatePair:
     """Have the mount sign a CSR through the normal request pipeline, so that the request is audited.
 
-    The certificate and its key are stored at ``key`` in the same transaction.
+    The certificate and its key are stored at ``key`` in the same transaction. It expires no earlier than ``postdated``.
     """
     mount = _get_mount(tenant.router, path)
     if not (issuer := (await mount.call_engine(tenant.store, "read", "ca/pem")).body):
         raise InvalidRequest(f"{mount.point} has no issuer yet")
-    issuer_ttl = x509.load_pem_x509_certificate(issuer).not_valid_after_utc.timestamp() - tenant.clock.time()
+    authority, now = x509.load_pem_x509_certificate(issuer), tenant.clock.time()
+    issuer_ttl = authority.not_valid_after_utc.timestamp() - now
+    min_ttl = postdated.not_valid_after_utc.timestamp() - now if postdated else 0
     if issuer_ttl <= 0:
         raise InvalidRequest(f"the default issuer of the PKI mount {mount.point} has expired: create a new issuer")
+    max_ttl = min(
+        issuer_ttl,
+        tenant.routing.ttls(mount.point)[1],
+        _MAX_CERTIFICATE_TTL_SECONDS,
+    )
+    if postdated and (min_ttl > max_ttl or authority.not_valid_before_utc.timestamp() > now):
+        raise InvalidRequest(
+            "the current certificate is not valid yet, and is kept because the system clock may be behind. "
+            f"If the time is right, run `caveau write {mount.point}revoke serial_number={_serial(postdated)}`"
+        )
     csr = request.csr.public_bytes(Encoding.PEM).decode()
     logical_request = LogicalRequest(
         new_request_id(),
         "update",
         f"{mount.point}sign-verbatim",
         token=await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS),
-        data={"csr": csr, "ttl": int(min(issuer_ttl, _CERTIFICATE_TTL_SECONDS))},
+        data={"csr": csr, "ttl": int(min(issuer_ttl, max(_CERTIFICATE_TTL_SECONDS, math.ceil(min_ttl))))},
         remote_address="127.0.0.1",
         also_store=lambda view, response: view.put(key, _pair_from_response(request, response).pem),
     )

@@ -575,3 +575,15 @@ async def test_expired_tokens_of_another_path_make_no_room_in_a_quota(machine):
     await machine.jump(600)
     with pytest.raises(RateLimited):
         await machine.token(["default"], at="auth/token/create-orphan")
+
+
+@pytest.mark.parametrize("reboot", [False, True])
+async def test_a_lockout_from_a_clock_that_was_ahead_ends_with_the_correction(machine, reboot):
+    await machine.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await machine.call("update", "auth/userpass/users/bob", {"password": "right"})
+    await machine.jump(DAY)
+    for password in ["wrong"] * 5 + ["right"]:
+        with pytest.raises((InvalidRequest, PermissionDenied)):
+            await machine.call("update", "auth/userpass/login/bob", {"password": password}, "")
+    await (machine.reboot(-DAY) if reboot else machine.jump(-DAY))
+    assert (await machine.call("update", "auth/userpass/login/bob", {"password": "right"}, "")).auth

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import copy
+
 import pytest
 from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock
 from caveau.server.clock.server_clock import CONFIRM_COMMAND, SETTLE_SECONDS, ClockRecord, ServerClock
@@ -122,8 +124,8 @@ def test_confirming_a_trusted_time_changes_nothing(clock):
     assert clock.record() == before
 
 
-@pytest.mark.parametrize("jump", [DAY, -DAY])
-def test_a_jump_does_not_change_the_age_of_a_penalty(system, clock, jump):
+@pytest.mark.parametrize("jump", [DAY, -1800])
+def test_a_jump_ahead_or_a_small_setback_does_not_change_the_age_of_a_penalty(system, clock, jump):
     moment = clock.moment()
     system.step(jump)
     system.advance(5)
@@ -159,3 +161,20 @@ def test_a_plugin_test_may_pass_any_object_with_a_time():
         False,
         "UTC",
     )
+
+
+def test_a_plugin_test_moves_its_clock_through_the_engine(monkeypatch):
+    class Plain:
+        now = 1000
+
+        def time(self):
+            return self.now
+
+    clock = as_clock(Plain())
+    clock.now += 60
+    with monkeypatch.context() as patch:
+        patch.setattr(clock, "time", lambda: 5)
+        assert clock.earliest() == 5
+    assert clock.time() == copy.deepcopy(clock).time() == 1060
+    del clock.now
+    assert clock.time() == 1000

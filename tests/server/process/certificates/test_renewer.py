@@ -9,6 +9,7 @@ import errno
 import functools
 import ipaddress
 import os
+import re
 import ssl
 
 import pytest
@@ -346,3 +347,31 @@ async def test_the_certificate_gets_the_names_of_the_public_address(server, tmp_
             await renewer.renew_if_due()
         names = (await served_certificate(listener)).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     assert set(names.value.get_values_for_type(x509.DNSName)) == {"a.example", "old.lan", "new.lan"}
+
+
+@pytest.mark.parametrize(("root_days", "max_ttl"), [(0, "87600h"), (365, "87600h"), (365, "768h")])
+async def test_a_clock_that_is_behind_does_not_shorten_the_certificate(server, tmp_path, root_days, max_ttl):
+    await generate_root(server)
+    await server.call("update", "sys/mounts/pki/tune", {"max_lease_ttl": max_ttl})
+    server.clock.advance(root_days * DAY)
+    async with with_renewer(server, tmp_path) as (listener, renewer):
+        await renewer.renew_if_due()
+        first = await served_certificate(listener)
+        server.clock.advance(-90 * DAY)
+        await renewer.renew_if_due()
+        assert (await served_certificate(listener)).not_valid_after_utc >= first.not_valid_after_utc
+
+
+async def test_revocation_replaces_a_certificate_from_a_clock_that_was_years_ahead(server, tmp_path):
+    await generate_root(server)
+    async with with_renewer(server, tmp_path) as (listener, renewer):
+        server.clock.advance(1000 * DAY)
+        await renewer.renew_if_due()
+        server.clock.advance(-1000 * DAY)
+        await renewer.renew_if_due()
+        (problem,) = server.core.problems.of_kind("certificate_renewal").values()
+        await server.call(
+            "update", "pki/revoke", {"serial_number": re.search(r"serial_number=([\w:]+)", str(problem))[1]}
+        )
+        await renewer.renew_if_due()
+        assert (await served_certificate(listener)).not_valid_before_utc.timestamp() < server.clock.time()
