@@ -72,7 +72,18 @@ def dumps(value: Any, *, sort_keys: bool = True, records: Callable[[Any], Any] |
     try:
         return orjson.dumps(value, records, option)
     except TypeError:
-        pass
+        return _dumps_exact(value, sort_keys, records).encode()
+
+
+def dumps_lossy(value: Any) -> bytes:
+    """Like ``dumps`` without sorting, but bytes that were not UTF-8, as in an HTTP header, become U+FFFD."""
+    try:
+        return orjson.dumps(value)
+    except TypeError:
+        return re.sub("[\ud800-\udfff]", "\ufffd", _dumps_exact(value, False, None)).encode()
+
+
+def _dumps_exact(value: Any, sort_keys: bool, records: Callable[[Any], Any] | None) -> str:
     try:
         return json.dumps(
             value,
@@ -81,7 +92,7 @@ def dumps(value: Any, *, sort_keys: bool = True, records: Callable[[Any], Any] |
             separators=(",", ":"),
             sort_keys=sort_keys,
             default=records or _unwrap_fragment,
-        ).encode()
+        )
     except RecursionError:
         raise ValueError(_TOO_DEEP) from None
 

@@ -27,6 +27,7 @@ from ...framework.errors import (
 )
 from ...framework.formats import jsontext
 from ...framework.formats.filters import apply_exclusions, compile_filter, parse_exclusions
+from ...framework.formats.jsontext import dumps_lossy
 from ...framework.formats.regex import RegexError
 from ...framework.messages import WrapInfo
 from . import jsonx
@@ -48,6 +49,7 @@ _RESPONSE_TEMPLATE: Final = b'","type":"response","auth":%b,"request":'
 _FRAME_CACHE_SIZE: Final = 4096
 _RESPONSE_CACHE_SIZE: Final = 2048
 _MAX_CACHED_RESPONSE_BYTES: Final = 2048  # larger response data is not cached
+_SECRET_METADATA: Final = frozenset({"oauth2_access_token", "oauth2_id_token", "oauth2_refresh_token"})
 _ERROR_LABELS: Final = (
     (NotFound, ""),
     (PermissionDenied, "permission denied"),
@@ -141,10 +143,10 @@ class Formatter:
             if (
                 auth := response.auth or (record.issued_token and _wrapped_login_auth(record.issued_token))
             ) and record.is_login:
-                start = _RESPONSE_TEMPLATE % orjson.dumps(self._response_auth(record, auth))
+                start = _RESPONSE_TEMPLATE % dumps_lossy(self._response_auth(record, auth))
         else:
             text, error_json = str(error), _error_json(error)
-            fields = b'"data":' + orjson.dumps({"error": self._hash(text)}) if text else b""
+            fields = b'"data":' + dumps_lossy({"error": self._hash(text)}) if text else b""
         line = b"".join(
             (
                 _TIME_PREFIX, time, start, request or self._request_json(record, frame),
@@ -179,7 +181,7 @@ class Formatter:
 
     def _serialize(self, entry: Mapping[str, Any]) -> bytes:
         """Serialize an entry as one line of JSON or JSONx, with the device's prefix."""
-        text = jsonx.dumps(entry) if self.is_xml else jsontext.dumps(entry, sort_keys=False)
+        text = jsonx.dumps(entry) if self.is_xml else dumps_lossy(entry)
         return self._prefix + text + b"\n"
 
     # Token and mount
@@ -213,7 +215,7 @@ class Formatter:
         fields["operation"] = record.op
         if mount is not None:
             fields |= _mount_fields(mount, "mount_running_version")
-            end = b"," + orjson.dumps(_mount_fields(mount, "mount_running_plugin_version"))[1:-1]
+            end = b"," + dumps_lossy(_mount_fields(mount, "mount_running_plugin_version"))[1:-1]
             config = mount.entry.config
             unhashed_keys = config.audit_non_hmac_request_keys, config.audit_non_hmac_response_keys
             keys = frozenset(unhashed_keys[0] or ()), frozenset(unhashed_keys[1] or ())
@@ -222,12 +224,12 @@ class Formatter:
         if token is not None and token.accessor:
             fields["client_token_accessor"] = self._hash_accessor(token.accessor)
         fields["namespace"] = {"id": namespace.id} | ({"path": namespace.path} if namespace.path else {})
-        auth_json = orjson.dumps(auth)
+        auth_json = dumps_lossy(auth)
         return Frame(
             (token, record.decision, None if mount is None else mount.entry),
             _REQUEST_TEMPLATE % auth_json,
             _RESPONSE_TEMPLATE % auth_json,
-            b',%b,"path":' % orjson.dumps(fields)[1:-1],
+            b',%b,"path":' % dumps_lossy(fields)[1:-1],
             end,
             *keys,
         )
@@ -243,7 +245,7 @@ class Formatter:
             "display_name": token.display_name,
             "policies": token.policies,
             "token_policies": token.policies,
-            "metadata": token.meta or None,
+            "metadata": self._metadata(token.meta),
             "entity_id": token.entity_id,
             "policy_results": {"allowed": True} if decision is None else _policy_results(decision, namespace),
             "remaining_uses": token.num_uses + 1 if token.num_uses > 0 else -token.num_uses,
@@ -253,6 +255,10 @@ class Formatter:
         }
         return {key: value for key, value in fields.items() if value or value is False}
 
+    def _metadata(self, meta: Mapping[str, str] | None) -> dict[str, str]:
+        """Return a token's metadata, in which the credentials from an OIDC role's ``oauth2_metadata`` are hashed."""
+        return {key: self._hash(value) if key in _SECRET_METADATA else value for key, value in (meta or {}).items()}
+
     # The request
 
     def _request_json(self, record: Record, frame: Frame) -> bytes:
@@ -260,17 +266,17 @@ class Formatter:
         request = record.request
         tail = b"}"
         if headers := self._audited_headers(record):
-            tail = b',"headers":%b}' % jsontext.dumps(headers, sort_keys=False)
+            tail = b',"headers":%b}' % dumps_lossy(headers)
         if request.wrap_ttl:
             tail = b',"wrap_ttl":%d%b' % (request.wrap_ttl, tail)
         if request.data:
             data = hash_values(
                 request.data, self._hash, frame.plain_request_keys, from_client=True, is_small=record.has_small_request
             )
-            tail = b',"data":%b%b' % (jsontext.dumps(data, sort_keys=False), tail)
+            tail = b',"data":%b%b' % (dumps_lossy(data), tail)
         return b"".join(
             (
-                b'{"id":', orjson.dumps(request.id), frame.request_fields, orjson.dumps(request.path),
+                b'{"id":', dumps_lossy(request.id), frame.request_fields, dumps_lossy(request.path),
                 _client_json(request.remote_address, request.peer), tail,
             )
         )  # fmt: skip
@@ -291,23 +297,23 @@ class Formatter:
     def _response_json(self, record: Record, frame: Frame, response: Response) -> bytes:
         """Serialize the fields of the ``response`` object, without the mount fields and the enclosing braces."""
         if response.wrap_info is not None:
-            return b'"wrap_info":' + orjson.dumps(self._wrap_info_fields(response.wrap_info))
+            return b'"wrap_info":' + dumps_lossy(self._wrap_info_fields(response.wrap_info))
         fields = []
         if response.auth:
-            fields.append(b'"auth":' + orjson.dumps(self._response_auth(record, response.auth)))
+            fields.append(b'"auth":' + dumps_lossy(self._response_auth(record, response.auth)))
         if response.lease_id:
-            fields.append(b'"secret":' + orjson.dumps({"lease_id": response.lease_id}))
+            fields.append(b'"secret":' + dumps_lossy({"lease_id": response.lease_id}))
         if response.body is not None:
             raw = {
                 "http_content_type": self._hash(response.content_type),
                 "http_raw_body": self._hash(response.body.decode("utf-8", "backslashreplace")),
                 "http_status_code": response.status or 200,
             }
-            fields.append(b'"data":' + orjson.dumps(raw))
+            fields.append(b'"data":' + dumps_lossy(raw))
         elif response.data is not None:
             fields.append(b'"data":' + self._response_data_json(record, frame.plain_response_keys, response))
         if response.warnings:
-            fields.append(b'"warnings":' + orjson.dumps(list(response.warnings)))
+            fields.append(b'"warnings":' + dumps_lossy(list(response.warnings)))
         return b",".join(fields)
 
     def _wrap_info_fields(self, wrap: WrapInfo) -> dict[str, Any]:
@@ -339,13 +345,13 @@ class Formatter:
                 },
             )
         if not keys or self._hash is no_hash:
-            text = text or jsontext.dumps(data, sort_keys=False)
+            text = text or dumps_lossy(data)
             if self._hash is no_hash:
                 return text
             if len(text) <= _MAX_CACHED_RESPONSE_BYTES and record.op == "read":
                 return self._hash_data_cached(text, data, stored)
         hashed = hash_values(data, self._hash, keys, from_client=stored, is_small=bool(record.data_json))
-        return jsontext.dumps(hashed, sort_keys=False)
+        return dumps_lossy(hashed)
 
     def _hash_data_cached(self, text: bytes, data: Any, stored: bool) -> bytes:
         """Return the hashed JSON for ``data``, whose plain JSON is ``text``.
@@ -360,7 +366,7 @@ class Formatter:
         digest = hasher.digest()
         hashed_json = self._response_cache.get(digest)
         if hashed_json is None:
-            hashed_json = jsontext.dumps(hash_values(data, self._hash, from_client=stored), sort_keys=False)
+            hashed_json = dumps_lossy(hash_values(data, self._hash, from_client=stored))
             if len(self._response_cache) >= _RESPONSE_CACHE_SIZE:
                 self._response_cache.clear()
             self._response_cache[digest] = hashed_json
@@ -375,7 +381,7 @@ class Formatter:
             "policies": auth.get("policies"),
             "token_policies": auth.get("token_policies"),
             "identity_policies": auth.get("identity_policies"),
-            "metadata": auth.get("metadata"),
+            "metadata": self._metadata(auth.get("metadata")),
             "num_uses": auth.get("num_uses"),
             "entity_id": auth.get("entity_id"),
             "token_type": auth.get("token_type"),
@@ -435,7 +441,7 @@ def _error_json(error: CaveauError | None) -> bytes:
     text = next(text for kind, text in _ERROR_LABELS if isinstance(error, kind))
     if isinstance(error, InvalidCredentials | LoginRefused | ServiceUnreachable) and error.reason:
         text += f": {error.reason}"
-    return b',"error":' + orjson.dumps(f"1 error occurred:\n\t* {text}\n\n") if text else b""
+    return b',"error":' + dumps_lossy(f"1 error occurred:\n\t* {text}\n\n") if text else b""
 
 
 @lru_cache(1024)
@@ -443,5 +449,5 @@ def _client_json(address: str, peer: object) -> bytes:
     """Serialize the ``remote_address`` and ``remote_port`` fields. ``peer`` is the socket's peer, which may be a
     proxy.
     """
-    address_json = b',"remote_address":' + orjson.dumps(address) if address else b""
+    address_json = b',"remote_address":' + dumps_lossy(address) if address else b""
     return address_json + b',"remote_port":%d' % peer[1] if isinstance(peer, tuple) else address_json

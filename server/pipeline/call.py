@@ -100,6 +100,14 @@ class Call:
         """Whether the request may change something outside its transaction: another system or the running server."""
         return self.route.external or (self.route.op in _MUTATING_OPS and self.mount.point == "sys/")
 
+    def changes_state(self, op: str) -> bool:
+        """Return whether the handler may change something even without a transaction of the pipeline.
+
+        It may create what the existence check did not find, as ``transit/encrypt`` does, or start work on the active
+        node, such as a tidy operation.
+        """
+        return self.has_external_effects or op == "create" or (op in _MUTATING_OPS and self.route.node == "active")
+
     @property
     def verifies_credentials(self) -> bool:
         """Whether the result can prove a login. A handler that has replaced the route's proves nothing."""

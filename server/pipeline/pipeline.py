@@ -107,11 +107,35 @@ class Pipeline:
 
     def handle(self, request: LogicalRequest) -> Awaitable[Response]:
         """Handle a request, and audit it if any audit device is enabled. Raises CaveauError."""
-        validate_path(request)
+        try:
+            validate_path(request)
+        except InvalidRequest as error:
+            if request.parent is not None:
+                raise
+            return self._reject_path(request, str(error))
         audit = self._audit
         if audit.devices and not self._is_public_status(request):
             return audit.record(self._enter_namespace, self._namespaces.root, request)
         return self._handle_unaudited(request)
+
+    async def _reject_path(self, request: LogicalRequest, problem: str) -> NoReturn:
+        await self.audit_rejection(request, problem)
+        raise InvalidRequest(problem)
+
+    async def audit_rejection(self, request: LogicalRequest, problem: str, *, is_counted: bool = False) -> None:
+        """Audit a malformed request. It does nothing and reveals nothing, so a failing device is no error.
+
+        Rate limits keep anonymous clients from filling the log. ``is_counted`` means that they have been applied.
+        """
+
+        async def reject(request: LogicalRequest) -> NoReturn:
+            if not is_counted:
+                await self.apply_rate_limit(request)
+            raise InvalidRequest(problem)
+
+        if self._audit.devices and not self._is_public_status(request):
+            with contextlib.suppress(CaveauError):
+                await self._audit.record(reject, self._namespaces.root, request)
 
     async def _handle_unaudited(self, request: LogicalRequest) -> Response:
         """Handle a request without auditing it, unless it enables the first audit device: that logs its response."""
@@ -252,7 +276,7 @@ class Pipeline:
 
         # 8. Audit of the request
         if (record := call.request.outcome.audit) is not None and record.begin_handler(
-            req, decision, changes=after_commit is not None or call.has_external_effects
+            req, decision, changes=after_commit is not None or call.changes_state(req.op)
         ):
             await record.write_and_wait()
             started_at = perf_counter()  # and they exclude the audit devices

@@ -113,4 +113,6 @@ async def hold_for_approval(call: Call, required_approval: NeedsApproval) -> Res
         raise PermissionDenied(
             DENIED, "This operation requires control group approval: send it as a separate request."
         ) from None
+    if request.outcome.audit is not None:
+        await request.outcome.audit.write_and_wait()
     return await tenant.store.run(lambda txn: tenant.control_groups.hold(txn, request, required_approval))

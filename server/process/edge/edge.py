@@ -11,6 +11,7 @@ from collections.abc import AsyncIterator, Awaitable, Mapping
 from dataclasses import fields, replace
 from functools import partial
 from typing import Any
+from urllib.parse import unquote
 
 from ....framework import Response
 from ....framework.errors import (
@@ -50,6 +51,7 @@ _METHODS_WITH_BODY = frozenset({"POST", "PUT", "PATCH"})
 _FORM = "application/x-www-form-urlencoded"
 _MERGE_PATCH = "application/merge-patch+json"
 _METRICS_ONLY_PATHS = frozenset({"sys/health", "sys/metrics"})
+_SENDER_HEADERS = ("X-Vault-Token", "Authorization", "X-Vault-Namespace")
 _SNAPSHOT_PARAMS = ("read_snapshot_id", "recover_snapshot_id")
 
 
@@ -100,15 +102,19 @@ class Edge:
                 cors, preflight = await check_origin(self._core, request, origin)
                 if preflight:
                     return HttpResponse(200, headers=cors)
-            if cached_head is None or cached_head.target is None:
-                target = await self._resolve_target(request)
-                if isinstance(target, HttpResponse):
-                    return target
-                if cached_head is not None:
-                    cached_head.target = target
-            else:
-                target = cached_head.target
-            options = (cached_head and cached_head.headers.parsed) or self._parse_headers(request)
+            try:
+                if cached_head is None or cached_head.target is None:
+                    target = await self._resolve_target(request)
+                    if isinstance(target, HttpResponse):
+                        return target
+                    if cached_head is not None:
+                        cached_head.target = target
+                else:
+                    target = cached_head.target
+                options = (cached_head and cached_head.headers.parsed) or self._parse_headers(request)
+            except InvalidRequest as error:
+                await self._audit_invalid_head(request, request_id, str(error))
+                raise
             if request.method == "GET" and not request.inline_body and request.content.at_eof():
                 logical_request = self._build_request(request, target, options, request_id, target.query)
             else:
@@ -193,6 +199,15 @@ class Edge:
         """
         if self._core.pipeline is not None:
             await self._core.pipeline.apply_rate_limit(request)
+
+    async def _audit_invalid_head(self, request: HttpRequest, request_id: str, problem: str) -> None:
+        """Audit an API request whose path, query or headers cannot be parsed."""
+        raw_path, op = request.raw_path.partition("?")[0], OPERATIONS.get(request.method)
+        if self._core.pipeline is not None and op and raw_path.startswith("/v1/"):
+            target = Target(op, unquote(raw_path.removeprefix("/v1/")), NOTHING)
+            sender = RequestHeaders.read({name: request.headers.get(name, "") for name in _SENDER_HEADERS})
+            rejected = self._build_request(request, target, sender, request_id, NOTHING)
+            await self._core.pipeline.audit_rejection(rejected, problem)
 
     def _is_status_request(self, request: LogicalRequest) -> bool:
         """Return whether the request reads one of the public status endpoints, which every namespace has."""
@@ -317,8 +332,10 @@ class Edge:
             return replace(build_request(query), body=raw)
         try:
             body_data = await self._parse_body(raw, method, media)
-        except CaveauError:
+        except CaveauError as error:
             await self._apply_rate_limit(build_request(query))
+            if self._core.pipeline is not None:
+                await self._core.pipeline.audit_rejection(build_request(NOTHING), str(error), is_counted=True)
             raise
         if request.reservation is not None and not self._core.role.can_forward:
             request.body = b""

@@ -1,0 +1,26 @@
+"""What the audit log must and must not contain."""
+
+import pytest
+from caveau.tests.support.released import V0_5
+
+from .comparison import compared_with
+
+
+@pytest.fixture
+def log(api, tmp_path):
+    api.write("sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "audit.log")}})
+    return tmp_path / "audit.log"
+
+
+@compared_with(V0_5)
+def test_the_log_has_no_refresh_token(release, api, log):
+    api.token(meta={"oauth2_refresh_token": "from the provider"})
+    with release.fixed():
+        assert "from the provider" not in log.read_text()
+
+
+@compared_with(V0_5)
+def test_the_client_gets_its_refresh_token_and_the_log_has_other_metadata(api, log):
+    meta = {"oauth2_refresh_token": "from the provider", "role": "family"}
+    assert api.read("auth/token/lookup-self", api.token(meta=meta))["meta"] == meta
+    assert '"role":"family"' in log.read_text()
