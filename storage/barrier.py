@@ -11,8 +11,10 @@ of the keyring start at 1.
 In addition to the entries of its users, the barrier stores:
 
 - ``core/keyring``: the keyring, encrypted with the root key;
-- ``core/root``: the root key, encrypted with the term that was active when it was created. If another node replaces the
-  root key, an unsealed standby reads the new one from here.
+- ``core/root``: the root key, encrypted with the active term. A node that knows this term reads the root key from here
+  after a restore, or after a rekey that has added no term;
+- ``core/root-handover``: the root key for each node that was unsealed during the last rekey (see ``handover.py``). The
+  first term, which every node knows, only authenticates this entry.
 
 The seal provides the root key: ``server/seal`` stores it, wrapped, at ``core/stored-root``. If the seal has to write
 something together with a change of the keyring, it passes it to the barrier, so that both are one atomic batch: ``raw``
@@ -23,7 +25,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from operator import countOf
@@ -33,15 +35,17 @@ from typing import cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from ..framework.errors import CaveauError, Sealed, StoreError
 from ..framework.errors import CorruptEntry as CorruptEntry
-from ..framework.errors import Sealed, StoreError
 from ..framework.storage import Batch, Physical, SharedDatabase
+from . import handover
 from .health import health_of
-from .keyring import Keyring, RotationConfig
+from .keyring import KEY_SIZE, Keyring, RotationConfig
 from .seal_keys import KEYRING as KEYRING
 from .verified_commit import commit_and_verify
 
 ROOT = "core/root"
+HANDOVER = "core/root-handover"
 
 _VERSION = b"\x01"
 _NONCE_SIZE = 12
@@ -106,6 +110,10 @@ class Barrier:
         self._active_header = b""
         self._encryptions = 0
         self._keyring_lock = asyncio.Lock()
+        self.handover_key = os.urandom(KEY_SIZE)
+        """The private key with which this node and its workers receive a new root key. It must never be stored."""
+        self.unwrap_root_key: Callable[[], Awaitable[bytes]] | None = None
+        """Gets the stored root key from an auto-unseal seal. Raises CaveauError."""
         self.on_change: Callable[[Collection[str]], None] | None = None
         """Called with the keys that were written without a ``Store``, before the change takes effect."""
 
@@ -199,7 +207,8 @@ class Barrier:
     async def rewrite_keys(self) -> None:
         """Store the keyring and the root key again from memory, to replace damaged copies."""
         async with self._keyring_lock:
-            await self._store_keyring(self.keyring, _EMPTY, {ROOT: self.keyring.root_key})
+            emptied = {HANDOVER: b""} if self.health.has("entry", HANDOVER) else {}
+            await self._store_keyring(self.keyring, _EMPTY, {ROOT: self.keyring.root_key, **emptied})
 
     async def _keyring_is_current(self) -> bool:
         """Return whether no other node has changed the encryption keys since this node loaded them."""
@@ -229,13 +238,13 @@ class Barrier:
         self._keyring = self._active = None
         self._active_header = b""
         self._aeads = {}
+        self.handover_key = os.urandom(KEY_SIZE)
         self._encryptions = 0
 
     async def reload(self) -> None:
         """Switch to a keyring that another node has stored.
 
-        Raises WrongRootKey if the root key was replaced more than once, or under a term that this node does not know.
-        The node must then be sealed and unsealed again.
+        Raises WrongRootKey if this node cannot get the new root key. It must then be sealed and unsealed again.
         """
         async with self._keyring_lock:
             try:
@@ -252,19 +261,46 @@ class Barrier:
             tried = stored
             with suppress(CorruptEntry, WrongRootKey):  # it may have been replaced again between the two reads
                 return await self._read_keyring(self.decrypt(ROOT, tried))
+            with suppress(CorruptEntry, WrongRootKey):
+                messages = self.decrypt(HANDOVER, await self.physical.get(HANDOVER) or b"")
+                if root_key := handover.decrypt(messages, self.handover_key):
+                    return await self._read_keyring(root_key)
+        if self.unwrap_root_key is not None:
+            with suppress(CaveauError):
+                keyring = await self._read_keyring(await self.unwrap_root_key())
+                if keyring.terms[1].key == self.keyring.terms[1].key:  # otherwise, it is the data of another cluster
+                    return keyring
         raise WrongRootKey
 
     async def rotate(self, now: float) -> int:
         """Install a new encryption key as the active term, and return the term's number."""
         return (await self._update_keyring(lambda keyring: keyring.rotate(now))).active
 
-    async def rekey(self, root_key: bytes, raw: Batch = _EMPTY, entries: Mapping[str, bytes] = _EMPTY) -> None:
-        """Replace the root key. ``raw`` must contain the new one, wrapped by the seal."""
-        if isinstance(self.physical, SharedDatabase):
-            # A standby needs the active term to decrypt the new root key. If that term was only just added, the standby
-            # must read it from the keyring while the old root key still opens that.
+    async def rekey(
+        self,
+        root_key: bytes,
+        raw: Batch = _EMPTY,
+        entries: Mapping[str, bytes] = _EMPTY,
+        *,
+        standbys: Collection[bytes] = (),
+        rotate_at: float | None = None,
+    ) -> None:
+        """Replace the root key. ``raw`` must contain the new one, wrapped by the seal.
+
+        ``standbys`` are the public handover keys of the other nodes. With ``rotate_at``, the current time, the same
+        commit adds a term. Only that locks out a holder of the old keyring, who could otherwise decrypt ``ROOT``.
+        """
+        if rotate_at is None and isinstance(self.physical, SharedDatabase):
+            # A standby without a handover key needs the active term to decrypt ``ROOT``. If that term was only just
+            # added, the standby must read it from the keyring while the old root key still opens that.
             await self.physical.wait_for_standbys(self.keyring.active)
-        await self._update_keyring(lambda keyring: replace(keyring, root_key=root_key), raw, entries)
+        messages = handover.encrypt(root_key, {*standbys, handover.public_key(self.handover_key)})
+        raw = {**raw, **encrypt_entries(AESGCM(self.keyring.terms[1].key), _header(1), {HANDOVER: messages})}
+
+        def change(keyring: Keyring) -> Keyring:
+            return replace(keyring if rotate_at is None else keyring.rotate(rotate_at), root_key=root_key)
+
+        await self._update_keyring(change, raw, entries)
 
     async def configure_rotation(self, rotation: RotationConfig) -> None:
         await self._update_keyring(lambda keyring: replace(keyring, rotation=rotation))

@@ -27,13 +27,16 @@ from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Creden
 from .cluster_metrics import ClusterMetrics
 from .healing import Healer
 from .joining import Joiner
+from .key_erasure import KeyErasure
 from .local_node import MemberRecord
-from .node import ClusterNode
+from .node import HANDOVER_FIELD, ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
+from .port import HELLO
 from .rotation import CaRotation
 from .store import ClusterStore
 
 _TICK_SECONDS = 1.0
+_HANDOVER_KEY_TIMEOUT_SECONDS = 3.0
 _NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
 
 
@@ -54,6 +57,8 @@ class Cluster(ClusterNode):
         self.state_changed = asyncio.Event()
         """Set whenever other nodes have changed the state."""
         self._barrier: Barrier | None = None
+        self._handover_keys: dict[str, bytes | None] = {}
+        self._key_erasure = KeyErasure(store)
         self._ticks_without_quorum = 0  # consecutive ticks without a quorum of reachable voters
         self._renew_lock = asyncio.Lock()  # so that the certificate from the newest CA stays in use
 
@@ -103,6 +108,37 @@ class Cluster(ClusterNode):
         if self.engine.is_leader and len(self.engine.status.configuration.voters) > 1:
             await self.engine.transfer_leadership()
 
+    # Replacing the root key
+
+    async def handover_keys(self) -> Mapping[str, bytes | None]:
+        await self._fetch_handover_keys({server.id for server in await self.members()} - {self.node})
+        return dict(self._handover_keys)
+
+    async def _fetch_handover_keys(self, nodes: Collection[str]) -> set[str]:
+        """Update the keys of ``nodes``, forget those of removed nodes, and return the nodes that have responded."""
+        responded = set()
+
+        async def fetch(server: Server) -> None:
+            with contextlib.suppress(OSError, ValueError):
+                key = (await self.fetch_json(server, HELLO, _HANDOVER_KEY_TIMEOUT_SECONDS)).get(HANDOVER_FIELD)
+                self._handover_keys[server.id] = None if key is None else bytes.fromhex(key)
+                responded.add(server.id)
+
+        await asyncio.gather(*[fetch(server) for server in await self.members() if server.id in nodes])
+        configuration = self.engine.status.configuration
+        self._handover_keys = {node: key for node, key in self._handover_keys.items() if configuration.find(node)}
+        return responded
+
+    async def _key_maintenance_loop(self) -> None:
+        """Fetch the handover key of each node that connects, and erase replaced keys from this node's logs."""
+        job, known = self._problems.job("cluster", "keys"), set[str]()
+        while True:
+            await asyncio.sleep(_TICK_SECONDS)
+            with job.attempt("the replaced root key could not be removed from the Raft log yet"):
+                connected = set(self.engine.status.connected)
+                known = (known & connected) | await self._fetch_handover_keys(connected - known)
+                await self._key_erasure.run_if_due(self._require_barrier())
+
     # Stored data
 
     async def read(self, key: str) -> bytes | None:
@@ -148,6 +184,7 @@ class Cluster(ClusterNode):
 
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
         """Connect the cluster to the rest of the server. Call this first. For ``audit_unseal``, see ``PeerUnseal``."""
+        self._seal, seal.root_key.handover_keys = seal, self.handover_keys
         self.metrics = ClusterMetrics(metrics, self.engine)
         metrics.gauges("autopilot", self.autopilot.gauges)
         self.admission = Admission(self, seal)
@@ -203,6 +240,7 @@ class Cluster(ClusterNode):
         await self.renew_certificate()
         await self.start_networking()
         self._tasks.spawn(self._maintenance_loop())
+        self._tasks.spawn(self._key_maintenance_loop())
 
     async def pre_seal(self) -> None:
         """Transfer leadership and disconnect before the node is sealed, because a sealed node has no keys and thus no

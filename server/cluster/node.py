@@ -24,6 +24,7 @@ from ...framework.concurrency import tasks
 from ...framework.errors import StoredByNewer
 from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, stored_fields, to_stored
+from ...storage import handover
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, NotLeader, Server
 from ...storage.raft.transport.tls import node_id_of, set_tcp_user_timeout
@@ -41,6 +42,7 @@ _HELLO_TIMEOUT_SECONDS = 1.0
 _MAX_RESPONSE_BYTES = 4096
 _TIME_FIELD = "time?"  # sent with the node info; older nodes ignore a name that ends in a question mark
 _PROBLEMS_FIELD = "problems?"
+HANDOVER_FIELD = "handover_key?"
 
 P = TypeVar("P", bound=asyncio.BaseProtocol)
 T = TypeVar("T")
@@ -67,6 +69,7 @@ class ClusterNode(Listener):
         """Returns the kinds of problems that this node reports to its owner, so that standbys need not repeat them."""
         # by node: the term of its last response, and that response
         self._node_info_cache: dict[str, tuple[int, NodeInfo]] = {}
+        self._seal: SealCore
         self._tasks = tasks.Group()
         self.engine.subscribe(self)
 
@@ -95,6 +98,13 @@ class ClusterNode(Listener):
     @abstractmethod
     async def step_down(self) -> None:
         """Transfer leadership if this node is the leader and another node can lead. Raises MembershipRefused."""
+
+    @abstractmethod
+    async def handover_keys(self) -> Mapping[str, bytes | None]:
+        """Return the public handover key of each other node, or None for a node whose release has none.
+
+        An unreachable node has its last known key, so that it stays unsealed when it returns. Raises StoreError.
+        """
 
     async def members(self) -> tuple[Server, ...]:
         """Return the members of the cluster. Raises StoreError."""
@@ -186,8 +196,16 @@ class ClusterNode(Listener):
             active_since=self.active_since,
         )
 
+    @property
+    def _public_handover_key(self) -> str:
+        return handover.public_key(self._seal.barrier.handover_key).hex()
+
     def _send_node_info(self, transport: asyncio.Transport) -> None:
-        state = {_TIME_FIELD: self.clock.time(), _PROBLEMS_FIELD: self.notified_problems()}
+        state = {
+            _TIME_FIELD: self.clock.time(),
+            _PROBLEMS_FIELD: self.notified_problems(),
+            HANDOVER_FIELD: self._public_handover_key,
+        }
         transport.write(to_stored(stored_fields(self.node_info()) | state))
         transport.close()
 

@@ -12,7 +12,7 @@ from __future__ import annotations
 import asyncio
 import hmac
 import logging
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import asdict, fields, replace
 from typing import TYPE_CHECKING
@@ -46,6 +46,7 @@ _PROBE_TIMEOUT_SECONDS = 2.0
 _PROBE_INTERVAL_SECONDS = 1.0
 _AUTO_UNSEAL_INTERVAL_SECONDS = 0.5
 _AUTO_UNSEAL_MAX_BACKOFF_SECONDS = 60.0
+_MAX_HANDOVER_KEYS = 64  # a server that has stopped cannot be told from one that is disconnected
 _WILDCARD_HOSTS = ("", "0.0.0.0", "::")  # noqa: S104 - only compared
 
 
@@ -55,6 +56,7 @@ class PostgresqlNode(ClusterNode):
     def __init__(self, engine: Coordinator, config: ServerConfig, clock: Clock) -> None:
         super().__init__(engine.node, engine, TlsContexts((FORWARD_ALPN, HELLO)), config, clock)
         self._seal: SealCore
+        self._handover_keys: dict[str, bytes] = {}  # by node, with the most recently seen last
         self._barrier: Barrier | None = None  # while this node is an unsealed member
         self._ca_root_key = b""  # the root key from which the CA in use is derived, while this node is unsealed
         self._was_unsealed = False
@@ -88,7 +90,7 @@ class PostgresqlNode(ClusterNode):
         self.address = join_address(host, port)
 
     def attach(self, seal: SealCore, metrics: Metrics, audit_unseal: Callable[[str], Awaitable[None]]) -> None:
-        self._seal = seal
+        self._seal, seal.root_key.handover_keys = seal, self.handover_keys
         self.engine.key_term = lambda: 0 if seal.sealed else seal.barrier.keyring.active
         self._leadership_lost = metrics.timing("core.leadership_lost")
 
@@ -167,8 +169,14 @@ class PostgresqlNode(ClusterNode):
 
     def _join(self) -> None:
         """Become a member, or update the information that this node publishes with its heartbeats."""
-        info = self.node_info()
-        self.engine.join(self.address, {**asdict(info), "mac": self._address_mac(info)})
+        info, key = self.node_info(), self._public_handover_key
+        handover = {"handover_key": key, "handover_mac": self._handover_mac(self.node, key)}
+        self.engine.join(self.address, {**asdict(info), "mac": self._address_mac(info), **handover})
+
+    def _handover_mac(self, node: str, key: str) -> str:
+        """Without this HMAC, write access to the tables would be enough to receive the next root key."""
+        claims = orjson.dumps(["handover key of a cluster member", node, key])
+        return hmac.digest(self._ca_root_key, claims, "sha256").hex()
 
     def _address_mac(self, info: NodeInfo) -> str:
         """Return the HMAC that proves that a node with the root key has published these addresses."""
@@ -184,6 +192,22 @@ class PostgresqlNode(ClusterNode):
     async def members(self) -> tuple[Server, ...]:
         await self.engine.refresh(tick=True)
         return await super().members()
+
+    async def handover_keys(self) -> Mapping[str, bytes | None]:
+        await self.engine.refresh(tick=True)
+        self._remember_handover_keys()
+        outdated = [member.node for member in self.engine.members if "handover_key" not in member.info]
+        return {**self._handover_keys, **dict.fromkeys(outdated)}
+
+    def _remember_handover_keys(self) -> None:
+        if not self._ca_root_key:  # the node is sealed, and anyone can compute an HMAC with an empty key
+            return
+        for member in self.engine.members:
+            key, mac = str(member.info.get("handover_key")), str(member.info.get("handover_mac"))
+            if hmac.compare_digest(mac.encode(), self._handover_mac(member.node, key).encode()):
+                self._handover_keys.pop(member.node, None)
+                self._handover_keys[member.node] = bytes.fromhex(key)
+        self._handover_keys = dict([*self._handover_keys.items()][-_MAX_HANDOVER_KEYS:])
 
     def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the node at the other end of a connection. Its certificate proves that it has the root key."""
@@ -280,6 +304,7 @@ class PostgresqlNode(ClusterNode):
                 if self._barrier is not None and self._is_renewal_due(self._barrier):
                     await self._renew_credentials(self._barrier)
                 self._open_port_for_peers()
+                self._remember_handover_keys()
             if job.problem:
                 await asyncio.sleep(_PROBE_INTERVAL_SECONDS)
 

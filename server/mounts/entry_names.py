@@ -17,6 +17,7 @@ from .mounts import MountEntry
 _CORE_NAMES: Final = {
     "core/keyring": "the keyring",
     "core/root": "the root key",
+    "core/root-handover": "the root key for standbys",
     "core/stored-root": "the sealed root key",
     "core/seal-config": "the seal configuration",
     "core/recovery-key": "the recovery key",

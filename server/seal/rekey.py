@@ -203,8 +203,7 @@ class Rekey:
             except InvalidRequest:
                 self._restart_verification(operation)
                 raise
-            await self._activate_key(operation, {})
-            return {"nonce": operation.verify_nonce, "complete": True}
+            return {"nonce": operation.verify_nonce, "complete": True} | await self._activate_key(operation, {})
 
     async def cancel_verify(self) -> dict[str, Any]:
         """Handle ``DELETE .../verify``: discard the shares passed to ``verify``. They can be passed again."""
@@ -265,7 +264,7 @@ class Rekey:
         try:
             if not operation.verify:
                 try:
-                    await self._activate_key(operation, entries)
+                    response |= await self._activate_key(operation, entries)
                 except OutcomeUnknown as unknown:
                     if not shares:
                         raise
@@ -279,13 +278,13 @@ class Rekey:
         operation.verify_nonce = str(uuid4())
         return response | {"verification_nonce": operation.verify_nonce}
 
-    async def _activate_key(self, operation: _Operation, entries: Mapping[str, bytes]) -> None:
-        """Store the operation's new key together with ``entries``, and finish the operation."""
-        core = self._core
+    async def _activate_key(self, operation: _Operation, entries: Mapping[str, bytes]) -> dict[str, Any]:
+        """Store the new key with ``entries``, finish the operation, and return any fields to add to the response."""
+        core, warnings = self._core, []
         if self._without_shares:
-            await core.root_key.replace()
+            warnings = await core.root_key.replace()
         elif self._kind == "barrier":
-            await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
+            warnings = await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
         else:
             if core.root_key.on_unseal_key is not None:
                 await core.root_key.on_unseal_key(operation.secret)
@@ -297,6 +296,7 @@ class Rekey:
             await commit_and_verify(core.physical, batch, RECOVERY_KEY)
         if self._operation is operation:  # a new operation may have started meanwhile
             self._operation = None
+        return {"warnings": warnings} if warnings else {}
 
     def _encrypt_entries(self, entries: Mapping[str, bytes]) -> dict[str, bytes]:
         return {key: self._core.barrier.encrypt(key, value) for key, value in entries.items()}

@@ -14,7 +14,7 @@ import orjson
 
 from ...framework.clock import Clock, rfc3339
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.storage import LEADER_ADDRESS, Physical
+from ...framework.storage import LEADER_ADDRESS, Batch, Physical
 from ...storage.barrier import Barrier
 from ...storage.keyring import KEY_SIZE
 from ...storage.seal_keys import RECOVERY_KEY as RECOVERY_KEY
@@ -69,6 +69,10 @@ class RootKey:
         self._problems = barrier.health.problems
         self.on_unseal_key: Callable[[bytes], Awaitable[None]] | None = None
         """Called with each unseal key that is submitted or generated, before it is used. A dev server saves it."""
+        self.handover_keys: Callable[[], Awaitable[Mapping[str, bytes | None]]] | None = None
+        """``ClusterNode.handover_keys``, in a cluster."""
+        if not self.uses_shamir:
+            barrier.unwrap_root_key = self.read
 
     async def config(self) -> ShareConfig | None:
         """Return the share configuration, or None before initialization.
@@ -208,22 +212,24 @@ class RootKey:
 
     # Replacing the root key, while the barrier is unsealed
 
-    async def replace(self) -> None:
-        """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid."""
+    async def replace(self) -> list[str]:
+        """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid. Returns warnings."""
         config = await self.config()
         assert config is not None, "an open server is initialized"
         if self.uses_shamir:
-            await self.replace_seal_key(await self._seal_key(), config, {})
-            return
+            # The old keyring decrypts the unseal key, which stays the same, so its holder cannot be locked out.
+            return await self.replace_seal_key(await self._seal_key(), config, {}, locks_out=False)
         root_key, recovery = os.urandom(KEY_SIZE), await self._physical.get(RECOVERY_KEY)
         raw = {STORED_ROOT: await self.seal.wrap(root_key), SEAL_CONFIG: self.dump_config(config)}
         if recovery is not None:
             raw[RECOVERY_KEY] = await self.seal.wrap(await self.seal.unwrap(recovery))
-        await self._barrier.rekey(root_key, raw)
+        return await self._store(root_key, raw, {})
 
-    async def replace_seal_key(self, seal_key: bytes, config: ShareConfig, entries: Mapping[str, bytes]) -> None:
+    async def replace_seal_key(
+        self, seal_key: bytes, config: ShareConfig, entries: Mapping[str, bytes], *, locks_out: bool = True
+    ) -> list[str]:
         """Replace the unseal key and the root key, so that neither old shares nor an old root key can open data that is
-        stored from now on. ``entries`` (plaintext) are stored with them."""
+        stored from now on. ``entries`` (plaintext) are stored with them. Returns warnings."""
         if self.on_unseal_key is not None:
             await self.on_unseal_key(seal_key)
         root_key = os.urandom(KEY_SIZE)
@@ -231,7 +237,7 @@ class RootKey:
             STORED_ROOT: await ShamirSeal(seal_key).wrap(root_key),
             SEAL_CONFIG: self.dump_config(config),
         }
-        await self._barrier.rekey(root_key, raw, {**entries, SHAMIR_KEY: seal_key})
+        return await self._store(root_key, raw, {**entries, SHAMIR_KEY: seal_key}, locks_out=locks_out)
 
     async def migrate(self, secret: bytes) -> None:
         """Migrate to the configured seal, if another one still wraps the root key. ``secret`` is the combined shares.
@@ -245,12 +251,30 @@ class RootKey:
         raw: dict[str, bytes | None] = {SEAL_CONFIG: self.dump_config(config)}
         if self.uses_shamir:
             raw |= {STORED_ROOT: await ShamirSeal(secret).wrap(root_key), RECOVERY_KEY: None}
-            await self._barrier.rekey(root_key, raw, {SHAMIR_KEY: secret})
+            # The old seal unwraps ``secret`` from an earlier snapshot, so only a rekey can lock it out.
+            await self._store(root_key, raw, {SHAMIR_KEY: secret}, locks_out=False)
         else:
             raw |= {STORED_ROOT: await self.seal.wrap(root_key), SHAMIR_KEY: None}
             raw[RECOVERY_KEY] = await self.seal.wrap(secret)
-            await self._barrier.rekey(root_key, raw)
+            await self._store(root_key, raw, {})
         _log.info("seal migration complete: the seal is now %s", self.seal.type)
+
+    async def _store(
+        self, root_key: bytes, raw: Batch, entries: Mapping[str, bytes], *, locks_out: bool = True
+    ) -> list[str]:
+        """Commit a new root key, and return warnings. With ``locks_out``, the old keys cannot decrypt later writes."""
+        keys = await self.handover_keys() if self.handover_keys is not None else {}
+        outdated_nodes = sorted(node for node, key in keys.items() if key is None)
+        rotate_at = self._clock.time() if locks_out and not outdated_nodes else None
+        await self._barrier.rekey(root_key, raw, entries, standbys=[*filter(None, keys.values())], rotate_at=rotate_at)
+        if not (locks_out and outdated_nodes):
+            return []
+        warning = (
+            "The replaced keys and an earlier snapshot can still decrypt new data, because these nodes run Caveau "
+            f"0.5.0: {', '.join(outdated_nodes)}. Upgrade them, and then run `caveau operator rekey`."
+        )
+        _log.warning("%s", warning)
+        return [warning]
 
     # Seal health checks
 

@@ -17,7 +17,7 @@ from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.formats.base64text import decode
 from ...framework.params import PageParams
 from ...framework.wire import name_wire
-from ...storage.barrier import KEYRING, ROOT
+from ...storage.barrier import HANDOVER, KEYRING, ROOT
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..config import ServerConfig
@@ -27,7 +27,7 @@ from ..seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT
 from .base import unsupported_path
 
 _PROTECTED_KEYS: Final = frozenset(
-    (KEYRING, ROOT, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUP_KEYS.values())
+    (KEYRING, ROOT, HANDOVER, SEAL_CONFIG, STORED_ROOT, SHAMIR_KEY, RECOVERY_KEY, *BACKUP_KEYS.values())
 )
 """The storage keys of the seal. They are never returned, and only the seal can change them."""
 _GZIP_PREFIX: Final = b"G\x1f\x8b"  # Vault's prefix for compressed values, and gzip's magic number (RFC 1952)

@@ -379,7 +379,7 @@ async def test_changes_of_the_keyring_are_announced(barrier: Barrier) -> None:
     barrier.on_change = lambda keys: changes.append(set(keys))
     await barrier.rotate(NOW)
     await barrier.rekey(b"n" * 32, {"core/stored-root": b"wrapped"})
-    assert changes == [{KEYRING}, {KEYRING, ROOT, "core/stored-root"}]
+    assert changes == [{KEYRING}, {KEYRING, ROOT, "core/root-handover", "core/stored-root"}]
 
 
 async def test_a_rekey_succeeds_if_only_the_confirmation_was_lost(

@@ -111,7 +111,7 @@ async def test_each_nonce_is_fresh_randomness_from_the_system(barrier, writes, m
         await commit(barrier, writes)
         await barrier.rekey(urandom(32), entries={"core/a": b"", "core/b": b""})
     nonces = [entry[5:17] for _, entry in barrier.physical.written]
-    assert len(nonces) == 3 * (4 + sum(value is not None for value in writes.values()))
+    assert len(nonces) == 3 * (5 + sum(value is not None for value in writes.values()))
     assert len(set(nonces)) == len(nonces)
     assert set(nonces) <= {chunk[offset : offset + 12] for chunk in drawn for offset in range(0, len(chunk), 12)}
 

@@ -15,7 +15,7 @@ from ....framework.errors import StoreError
 from ....framework.host.files import sync_path, write_private
 from ....framework.repair import RepairResult, Risk
 from ....framework.storage import View
-from ....storage.barrier import KEYRING, ROOT, Barrier
+from ....storage.barrier import HANDOVER, KEYRING, ROOT, Barrier
 from ....storage.data_file import HasDataFile
 from ....storage.digest import of_value
 from ....storage.repair.location import file_errors, location_of
@@ -144,10 +144,10 @@ async def repair_entries(
     damaged = {finding.subject for finding in barrier.health.findings("entry")}
     if SEAL_CONFIG in damaged and await monitor.seal_check.repair_config():
         results[SEAL_CONFIG] = RepairResult.REPAIRED
-    if lost_keys := damaged & {KEYRING, ROOT}:
+    if lost_keys := damaged & {KEYRING, ROOT, HANDOVER}:
         await barrier.rewrite_keys()
         results |= dict.fromkeys(lost_keys, RepairResult.REPAIRED)
-    keys = sorted(damaged - UNENCRYPTED_KEYS - {ROOT})
+    keys = sorted(damaged - UNENCRYPTED_KEYS - {ROOT, HANDOVER})
     identity = None if older_entries else {key: await barrier.physical.get(key) for key in IDENTIFYING_KEYS}
     exact, older = await asyncio.to_thread(find_copies, barrier.physical, keys, identity, on_skipped)
     older |= older_entries

@@ -188,7 +188,7 @@ class ServerSnapshots:
                 await _check_seal(unpacked, seal.root_key.any_seal_unwraps, _WRONG_SEAL_MESSAGE)
             else:
                 unpacked = await verify_snapshot(archive, directory, precheck=self._check_keys)
-                # A rekey does not change the keyring: an older snapshot passes the other checks, but needs old shares.
+                # A rekey keeps the earlier terms: an older snapshot passes the other checks, but needs old shares.
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             if not allow_incomplete:
                 await self._check_complete(unpacked)

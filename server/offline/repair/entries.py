@@ -11,7 +11,7 @@ from ....framework.clock import system_time
 from ....framework.repair import Risk
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import decrypt_intact
-from ....storage.barrier import KEYRING, ROOT, Barrier
+from ....storage.barrier import HANDOVER, KEYRING, ROOT, Barrier
 from ....storage.damaged_keys import original_key
 from ....storage.repair.salvage import KeyRange, Salvage
 from ...access.tokens.entry import TokenEntry
@@ -158,7 +158,7 @@ class EntryRecovery:
             salvage.lost_writes.append("the entries do not match their digest")
             # Unless a damaged or rewritten entry explains the difference, any entry may have vanished.
             results = self._outcome.results
-            if not (lost or (results and results.keys() <= {ROOT, SHAMIR_KEY, RECOVERY_KEY})):
+            if not (lost or (results and results.keys() <= {ROOT, HANDOVER, SHAMIR_KEY, RECOVERY_KEY})):
                 salvage.gaps = [KeyRange()]
         if KeyRange() not in salvage.gaps:
             salvage.gaps = sorted({*salvage.gaps, *map(salvage.range_around, unconfirmed)})

@@ -12,7 +12,7 @@ from ....framework.errors import CaveauError, InvalidRequest, StorageDamaged, St
 from ....framework.records import record_class
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage import shamir
-from ....storage.barrier import KEYRING, ROOT, Barrier, WrongRootKey
+from ....storage.barrier import HANDOVER, KEYRING, ROOT, Barrier, WrongRootKey
 from ....storage.inmem import InmemStore
 from ....storage.keyring import KEY_SIZE
 from ....storage.raft.state_machine.unseal_copy import UnsealCopy
@@ -161,6 +161,9 @@ class KeyRecovery:
         for key, plaintext in copies.items():
             if decrypt_intact(barrier.decrypt, key, self._salvage.get(key) or b"") != plaintext:
                 self._use(key, (barrier.encrypt(key, plaintext), RepairResult.REPAIRED))
+        handover = self._salvage.get(HANDOVER)
+        if handover is not None and decrypt_intact(barrier.decrypt, HANDOVER, handover) is None:
+            self._use(HANDOVER, (barrier.encrypt(HANDOVER, b""), RepairResult.REPAIRED))  # only running nodes need it
         if not shares:
             self._salvage.deleted.add(SHAMIR_KEY)  # a snapshot from before a seal migration still has it
 

@@ -183,6 +183,7 @@ class WorkerPool(Events):
             "node": core.role.node,
             "position": self._changes.end,
             "root_key": core.seal.barrier.keyring.root_key.hex(),
+            "handover_key": core.seal.barrier.handover_key.hex(),
             "term": self._changes.term,
         }
         self._workers[number] = _Worker(self._changes, number, control, self)

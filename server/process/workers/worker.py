@@ -115,6 +115,7 @@ async def _serve(
     upstream.on_connection = lambda listener, connection: listeners[listener].add_connection(connection)
     upstream.on_retire, upstream.on_stop = shutdown.retire, shutdown.begin
     upstream.listen()
+    node.seal.barrier.handover_key = bytes.fromhex(hello["handover_key"])
     await node.seal.unseal_with_root_key(bytes.fromhex(hello["root_key"]))
     for listener in listeners:
         listener.load_certificates()

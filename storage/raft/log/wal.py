@@ -105,6 +105,7 @@ class Wal:
         self._preallocated_after = 0  # the last segment whose successor was considered
         self._write_error: OSError | None = None
         self._must_roll_over = False
+        self._erase_before = 0  # earlier segments are neither recycled nor retained
         self.retain: Callable[[str], bool] = lambda name: False
         """Is offered each obsolete segment, and returns whether it has taken the file away."""
         self.last_flush = FlushTimings()
@@ -170,6 +171,26 @@ class Wal:
         self.flush()
         return self._segment_number
 
+    def begin_erasure(self) -> None:
+        """Continue in a new file, so that ``finish_erasure`` can delete every record that was written until now.
+
+        Neither method may overlap with a flush or a maintenance function. Both raise StoreError and OSError.
+        """
+        self.flush()
+        probe_free_space(self._disk)  # a failed rollover would stop the node
+        for name in {*_SPARE_NAMES, *_RETIRED_NAMES}.intersection(self._disk.names()):
+            self._disk.remove(name)
+        self._must_roll_over = True
+        self._enqueue(self._vote)
+        self.flush()
+        self._erase_before = self._segment_number
+
+    def finish_erasure(self, first_index: int) -> bool:
+        """Compact the log immediately, and return whether all segments from before ``begin_erasure`` are deleted."""
+        self.compact(first_index)
+        self._remove_obsolete()
+        return self.first_segment >= self._erase_before and not self._obsolete_segments
+
     def _raise_if_failed(self) -> None:
         """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
         if (error := self._write_error) is not None:
@@ -205,7 +226,9 @@ class Wal:
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
                 name = segment_name(self._obsolete_segments[0])
-                if self.retain(name):
+                if self._obsolete_segments[0] < self._erase_before and name in names:
+                    self._disk.remove(name)
+                elif self.retain(name):
                     pass
                 elif free_names and self._is_recyclable(name):
                     retired.append((_RETIRED_NAMES[len(retired)], free_names.pop()))

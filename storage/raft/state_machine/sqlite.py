@@ -351,6 +351,11 @@ class SqliteStateMachine:
             self._remove_staged(staged)
         return index
 
+    def empty_wal(self) -> bool:
+        """Discard the old versions of pages in SQLite's WAL. Returns False if a reader still needs them."""
+        with self._checkpoint_lock, self._write_lock, self._translate_errors():
+            return self._writer.empty_wal()
+
     @property
     def _writer(self) -> Writer:
         """The writer of the current file. Raises StoreError if the state machine is not open."""

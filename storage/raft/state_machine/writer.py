@@ -122,6 +122,11 @@ class Writer:
         pages, checkpointed = self._checkpointer.checkpoint()
         self._wal_will_restart = checkpointed == pages  # a copy in progress blocks most of it
 
+    def empty_wal(self) -> bool:
+        """Truncate SQLite's WAL, unless a reader needs it, and return whether it is empty. No write may be running."""
+        self._checkpointer.empty_wal()
+        return not self._wal_path().stat().st_size
+
     def _wal_path(self) -> Path:
         return Path(f"{self.path}-wal")
 

@@ -301,3 +301,19 @@ def test_servers_of_two_releases_form_one_cluster(servers):
             servers.call(writer, "POST", "kv/a", {"number": number, "port": port_of(writer)})
             for reader in pair:
                 assert servers.call(reader, "GET", "kv/a")["data"] == {"number": number, "port": port_of(writer)}
+
+
+def test_a_handover_key_without_its_hmac_gets_no_root_key(servers, postgresql, database):
+    active = servers.add()
+    postgresql.psql(
+        "CREATE FUNCTION tamper() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN"
+        """ NEW.value = replace(convert_from(NEW.value, 'UTF8'), '"handover_mac"', '"other"');"""
+        " RETURN NEW; END $$;"
+        " CREATE TRIGGER tamper BEFORE INSERT OR UPDATE ON caveau_store FOR EACH ROW"
+        " WHEN (position('members/'::bytea in NEW.key) = 2) EXECUTE FUNCTION tamper()",
+        database,
+    )
+    standby = servers.add()
+    nonce = servers.call(active, "POST", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1})["nonce"]
+    servers.call(active, "POST", "sys/rekey/update", {"key": servers.key, "nonce": nonce})
+    until(lambda: "unseal it again" in standby.log, problem=lambda: standby.log)

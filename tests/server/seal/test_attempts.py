@@ -73,7 +73,7 @@ async def test_the_progress_of_a_rekey_and_of_its_verification_are_separate(node
 
 
 async def test_new_shares_are_shown_if_it_is_unknown_whether_they_were_stored(node, monkeypatch):
-    async def lose_connection(*arguments):
+    async def lose_connection(*arguments, **options):
         raise OutcomeUnknown("the connection was lost")
 
     (key,) = await node.open(1, 1)

@@ -29,6 +29,10 @@ pytestmark = pytest.mark.peer
 StatusAndBody = tuple[int, Any]
 
 
+async def rotate_root(core) -> None:
+    assert not await core.root_key.replace()
+
+
 class Bao:
     def __init__(self, server: Server) -> None:
         self.server = server
@@ -71,7 +75,7 @@ class Caveau:
             "PUT rotate": lambda: rotate(core),
             "GET rotate/config": lambda: now(rotation_config(core)),
             "PUT rotate/config": lambda **p: configure_rotation(core, **p),
-            "POST rotate/root": core.root_key.replace,
+            "POST rotate/root": lambda: rotate_root(core),
             "POST decode-token": lambda **p: now(decode_token(**p)),
         }
         for prefix, operation in (("rekey", rekey), ("rekey-recovery-key", node.rekey_recovery)):

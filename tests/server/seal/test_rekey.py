@@ -15,6 +15,7 @@ from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey, rotate_status
 from caveau.server.seal.root_key import RECOVERY_KEY, STORED_ROOT
 from caveau.storage import verified_commit
+from caveau.storage.handover import public_key
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.storage.doubles import FailingStore
@@ -225,6 +226,11 @@ async def test_standby_that_becomes_active_knows_the_new_seal_key(node: Node) ->
     standby = Node(node.store, ShamirSeal())
     for key in old[:2]:
         await standby.core.unseal(key)
+
+    async def handover_keys():
+        return {"standby": public_key(standby.core.barrier.handover_key)}
+
+    node.core.root_key.handover_keys = handover_keys
     new = (await rekey(node.rekey, old[:2], secret_shares=2, secret_threshold=2))["keys"]
     await standby.core.barrier.reload()
     await standby.core.root_key.replace()

@@ -65,7 +65,8 @@ async def test_values_that_cannot_be_decompressed_are_rejected(server, value):
 
 
 @pytest.mark.parametrize(
-    "key", ["core/keyring", "core/root", "core/seal-config", "core/stored-root", "core/shamir-key"]
+    "key",
+    ["core/keyring", "core/root", "core/root-handover", "core/seal-config", "core/stored-root", "core/shamir-key"],
 )
 async def test_seal_keys_are_inaccessible(server, key):
     for op in ("read", "update", "delete"):

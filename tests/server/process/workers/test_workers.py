@@ -377,3 +377,14 @@ def test_audit_devices_outlast_their_certificates_in_all_processes(start, tmp_pa
             }
 
         team.run.wait_for(lambda: ids <= recorded())
+
+
+def test_workers_follow_a_rekey(team):
+    key = re.search(r"Unseal Key: (\S+)", team.run.out)[1]
+    for number in range(2):
+        nonce = team.ask(0, "POST", "sys/rekey/init", {"secret_shares": 1, "secret_threshold": 1})[1]["nonce"]
+        (key,) = team.ask(0, "POST", "sys/rekey/update", {"key": key, "nonce": nonce})[1]["keys"]
+        team.ask(0, "POST", "secret/data/a", {"data": {"number": number}})
+        for _ in range(3):
+            assert {body["data"]["data"]["number"] for _, body in team.all("GET", "secret/data/a")} == {number}
+    assert "out of sync" not in team.run.log
