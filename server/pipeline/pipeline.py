@@ -110,8 +110,6 @@ class Pipeline:
         try:
             validate_path(request)
         except InvalidRequest as error:
-            if request.parent is not None:
-                raise
             return self._reject_path(request, str(error))
         audit = self._audit
         if audit.devices and not self._is_public_status(request):
@@ -119,7 +117,7 @@ class Pipeline:
         return self._handle_unaudited(request)
 
     async def _reject_path(self, request: LogicalRequest, problem: str) -> NoReturn:
-        await self.audit_rejection(request, problem)
+        await self.audit_rejection(request, problem, is_counted=request.parent is not None)
         raise InvalidRequest(problem)
 
     async def audit_rejection(self, request: LogicalRequest, problem: str, *, is_counted: bool = False) -> None:

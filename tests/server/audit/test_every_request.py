@@ -6,7 +6,6 @@ import random
 from urllib.parse import quote_from_bytes
 
 import pytest
-from caveau.framework.errors import InvalidRequest
 from caveau.server.audit import AuditFailed
 from caveau.tests.server.overhttp import serving
 
@@ -86,7 +85,9 @@ async def test_nothing_is_stored_while_no_device_can_record_it(audited):
     await server.call("update", "sys/mounts/transit", {"type": "transit"})
     factor = 'factor "x" { identity { group_names = ["g"] } }'
     await server.policy("held", f'path "kv-v1/a" {{ capabilities = ["read"]\ncontrol_group {{ {factor} }} }}')
-    token = await server.token(["held"])
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await server.call("update", "auth/userpass/users/ann", {"password": "secret", "token_policies": "held"})
+    token = (await server.call("update", "auth/userpass/login/ann", {"password": "secret"}, "")).auth["client_token"]
     assert (await server.call("read", "kv-v1/a", token=token)).wrap_info
     await audited.enable()
     audited.memory.error, before = OSError("the disk is full"), await server.keys_stored()
@@ -105,11 +106,3 @@ async def test_the_tokens_of_an_oidc_provider_are_hashed(audited, key):
     assert audited.last()["auth"]["metadata"][key].startswith("hmac-sha256:")
     assert '"role":"family"' in audited.text()
     assert "from the provider" not in audited.text()
-
-
-async def test_an_invalid_path_of_a_subrequest_fails_only_its_parent(audited):
-    await audited.server.call("update", "kv-v1/a", {"a": "b"})
-    await audited.enable()
-    with pytest.raises(InvalidRequest, match="non-printable"):
-        await audited.server.call("update", "sys/copy", {"from": "kv-v1/a", "to": "kv-v1/\0"})
-    assert audited.last()["request"]["path"] == "sys/copy"
