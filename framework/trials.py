@@ -11,10 +11,13 @@ import os
 from collections.abc import Mapping
 from ipaddress import ip_address
 from math import inf
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from .errors import CaveauError, forget_traceback
-from .messages import Trial
+
+if TYPE_CHECKING:
+    from .messages import Trial
 
 _log = logging.getLogger(__name__)
 
