@@ -13,6 +13,7 @@ from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig
 from ..server.config.directives import directive
 from ..server.config.values import FLAG, INTEGER, NATURAL, SECONDS, STRINGS, TEXT, Kind, choice, to_plain
 from .methods.files import SERVICE_ACCOUNT_TOKEN
+from .supervisor import parse_signal
 
 if TYPE_CHECKING:
     from .methods import Method
@@ -183,15 +184,6 @@ class EnvTemplateConfig(TemplateConfig):
     """An ``env_template`` block: the value of an environment variable."""
 
     name: str
-
-
-def parse_signal(raw: Value) -> signal.Signals:
-    """Parse a signal name in any case, with or without the ``SIG`` prefix. Raises ValueError if it is unknown."""
-    name = str(raw).strip().upper()
-    try:
-        return signal.Signals["SIG" + name.removeprefix("SIG")]
-    except KeyError:
-        raise ValueError(f"{name[:32]!r} is not a signal: use a name such as SIGTERM") from None
 
 
 @record_class(frozen=True, slots=True, kw_only=True)

@@ -16,7 +16,8 @@ from ..cli.client import ClientError
 from ..cli.errors import CommandError
 from ..cli.invocation import Invocation
 from .config import TemplatesConfig
-from .sources import Key, SecretNotFound, Sources
+from .held_secret import SecretNotFound
+from .sources import Key, Sources
 from .variables import format_skipped_fields, rejection_reason
 
 _MAX_VARIABLES = 1000

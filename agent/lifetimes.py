@@ -74,3 +74,8 @@ def plan_renewal(now: float, ttl: float, first_ttl: float, renewable: bool, frac
     """
     renews = renewable and ttl >= first_ttl / 2
     return RenewalPlan(now + min(add_jitter(ttl * (0.6 if renews else fraction)), ttl * 0.98), renews, now + ttl)
+
+
+def plan_reread(now: float, seconds: float) -> RenewalPlan:
+    """Return a plan to read something that has no lease again after about ``seconds``."""
+    return RenewalPlan(now + add_jitter(seconds), False, 0)

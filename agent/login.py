@@ -6,16 +6,14 @@ import logging
 from collections.abc import Callable, Iterable
 from json import dumps
 from threading import Event
-from typing import NamedTuple
 
 from ..cli.client import APIError, Client, ClientError
 from ..framework.backoff import Backoff
 from ..server.telemetry.logs.logs import values
 from .config import AutoAuthConfig
-from .files import format_error
+from .errors import format_error
 from .lifetimes import (
     MAX_SLEEP_SECONDS,
-    PERMISSION_DENIED_MESSAGE,
     RenewalPlan,
     SuspendAwareClock,
     plan_renewal,
@@ -23,6 +21,7 @@ from .lifetimes import (
 from .methods import Method, NoCredentials
 from .persistence import Persistence
 from .sinks import Sink, SinkError, with_wrap_ttl
+from .tokens import INVALID_TOKEN_STATUSES, Token, is_token_valid, look_up_token
 
 _log = logging.getLogger("caveau.agent.auth")
 
@@ -30,23 +29,10 @@ _SINK_RETRY_SECONDS = 2.0
 _MIN_BACKOFF, _MAX_BACKOFF = 1.0, 300.0
 _MAX_WAIT_SECONDS = 1e6
 _SAVED_TOKEN_KEY = "token"
-_INVALID_TOKEN_STATUSES = frozenset({400, 403, 404})
-"""The statuses that a server returns for a token that no longer exists."""
 
 
 class LoginFailed(Exception):
     """The login failed, and the method has ``exit_on_err``."""
-
-
-class Token(NamedTuple):
-    """An auto-auth token. ``ttl`` is in seconds, and 0 if the token does not expire. If ``wrapped`` is set, ``text`` is
-    the JSON wrap info, and only the reader of the sink can use it.
-    """
-
-    text: str
-    ttl: float
-    renewable: bool
-    wrapped: bool = False
 
 
 class Login:
@@ -131,16 +117,16 @@ class Login:
         """Return the restored token if it is still valid, or else log in with the configured auth method."""
         if self._restored_token:
             try:
-                return self._look_up_token(self._client, self._restored_token)
+                return look_up_token(self._client, self._restored_token)
             except APIError as error:
-                if error.status not in _INVALID_TOKEN_STATUSES:
+                if error.status not in INVALID_TOKEN_STATUSES:
                     raise
                 _log.info("the restored token has expired")
                 self._restored_token = ""
         path, params = self._method.login(self._client)
         client = self._method.client(self._client)
         if not path:
-            return self._look_up_token(client, params["token"])
+            return look_up_token(client, params["token"])
         mount = f"{self._config.method.mount_path}/{path}"
         if seconds := self._config.method.wrap_ttl:
             wrapped = (with_wrap_ttl(client, seconds).write(mount, params) or {}).get("wrap_info")
@@ -151,16 +137,6 @@ class Login:
         if not auth.get("client_token"):
             raise NoCredentials("the login requires MFA, or the server returned no token")
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
-
-    def _look_up_token(self, client: Client, text: str) -> Token:
-        """Look up an existing token to get its TTL and whether it is renewable."""
-        data = (client.with_settings(token=text).request_secret("GET", "auth/token/lookup-self") or {}).get(
-            "data"
-        ) or {}
-        ttl = float(data.get("ttl") or 0)
-        if not ttl and data.get("expire_time"):
-            ttl = 1.0  # it is rounded down, and 0 would mean that the token does not expire
-        return Token(text, ttl, bool(data.get("renewable")))
 
     def _maintain_token(self, token: Token) -> None:
         """Keep renewing a token and write it to the sinks. Returns when a new login is needed or the agent stops."""
@@ -185,7 +161,7 @@ class Login:
                 return
             if self._token_check_requested and not token.wrapped:
                 self._token_check_requested = False
-                if not self._is_valid(client):
+                if not is_token_valid(client):
                     _log.info("the token is no longer valid, re-authenticating")
                     return
             if now < next_plan.due or not token.ttl:
@@ -205,7 +181,7 @@ class Login:
             auth = (client.write("auth/token/renew-self", {}) or {}).get("auth") or {}
         except ClientError as error:
             now = self._clock()
-            if now >= current_plan.ends or (isinstance(error, APIError) and error.status in _INVALID_TOKEN_STATUSES):
+            if now >= current_plan.ends or (isinstance(error, APIError) and error.status in INVALID_TOKEN_STATUSES):
                 _log.warning("cannot renew the token", extra=values(error=format_error(error)))
                 return None
             # Retry-After is ignored, because the token and all of its leases could expire in the meantime.
@@ -217,16 +193,6 @@ class Login:
         return plan_renewal(
             self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable"))
         )
-
-    def _is_valid(self, client: Client) -> bool:
-        """Return whether the token is still valid. It is assumed to be if the server is unreachable."""
-        try:
-            client.request_secret("GET", "auth/token/lookup-self")
-        except APIError as error:
-            return error.status not in _INVALID_TOKEN_STATUSES or PERMISSION_DENIED_MESSAGE in str(error)
-        except ClientError:
-            pass
-        return True
 
     def _has_new_credentials(self) -> bool:
         """Return whether the auth method has new credentials to log in with. If they cannot be read, log a warning and

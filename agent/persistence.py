@@ -19,7 +19,7 @@ from ..framework.host.files import write_private
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
 from .config import PersistConfig
-from .files import format_error
+from .errors import format_error
 from .methods import NoCredentials
 from .methods.files import read_credential_file
 

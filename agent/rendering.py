@@ -7,7 +7,6 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import replace
 from pathlib import Path
 from threading import Event
 from typing import Any, NamedTuple, Protocol
@@ -16,11 +15,14 @@ from ..cli.client import APIError, Client, ClientError
 from ..framework.backoff import Backoff
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
-from .config import FileTemplateConfig, TemplateConfig, TemplatesConfig
-from .files import Destination, format_error
+from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, TemplatesConfig
+from .errors import format_error
+from .files import Destination
+from .held_secret import SecretNotFound
 from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
-from .sources import Key, SecretNotFound, Sources
+from .sources import Key, Sources
+from .supervisor import Supervisor
 from .template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 
 _log = logging.getLogger("caveau.agent.template")
@@ -93,6 +95,23 @@ def _run_command(command: Command, path: str) -> None:
         _log.error("the command timed out after %g seconds", command.timeout, extra=log_fields)
         os.killpg(process.pid, signal.SIGKILL)
         process.wait()
+
+
+class VariableTarget:
+    """The target of an ``env_template``."""
+
+    destination = sandbox = ""
+    wait = (0.0, 0.0)
+
+    def __init__(self, config: EnvTemplateConfig, supervisor: Supervisor) -> None:
+        self._config, self._supervisor = config, supervisor
+
+    @property
+    def config(self) -> EnvTemplateConfig:
+        return self._config
+
+    def put(self, text: str) -> None:
+        self._supervisor.variables[self._config.name] = text
 
 
 class RetryPolicy(NamedTuple):
@@ -200,10 +219,6 @@ class Renderer:
         """Render everything with a new token."""
         self._token = token
         self._woken.set()
-
-    def disable_exit_on_failure(self) -> None:
-        """Log errors from now on instead of exiting, as if ``exit_on_retry_failure`` were not set."""
-        self._config = replace(self._config, exit_on_retry_failure=False)
 
     def reload(self) -> None:
         """Read the templates again, and render those that have changed."""

@@ -18,14 +18,15 @@ from ..cli.reverse_proxy import proxy_headers
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
 from ..framework.clients import resolver
 from ..framework.host import memory
+from ..framework.host.systemd import notify_systemd
 from ..server.config import ConfigError
-from ..server.process.os_integration import notify_systemd, pid_file, set_limits, set_process_title, start_logging
+from ..server.process.os_integration import pid_file, set_limits, set_process_title, start_logging
 from ..server.telemetry.logs import logs
-from .config import AgentConfig, ExecConfig, VaultConfig
+from .config import AgentConfig, VaultConfig
 from .login import Login, LoginFailed
 from .persistence import FilePersistence, Persistence
-from .rendering import FileTarget, Renderer, RenderFailed, RetryPolicy, Target
-from .supervisor import Supervisor, VariableTarget
+from .rendering import FileTarget, Renderer, RenderFailed, RetryPolicy, Target, VariableTarget
+from .supervisor import Supervisor
 
 if TYPE_CHECKING:
     from .proxy import Proxy
@@ -93,9 +94,9 @@ def run(config: AgentConfig, namespace: str, name: str, reload: Callable[[], Age
 
 
 class Agent:
-    """Builds and runs the configured components. ``client`` overrides the client that the configuration describes."""
+    """Builds and runs the configured components."""
 
-    def __init__(self, config: AgentConfig, namespace: str, name: str = "agent", client: Client | None = None) -> None:
+    def __init__(self, config: AgentConfig, namespace: str, name: str = "agent") -> None:
         self.config = config
         self.exit_codes: SimpleQueue[int] = SimpleQueue()  # a signal handler may use it
         self.components: dict[str, Component] = {}
@@ -105,8 +106,8 @@ class Agent:
         self.proxy: Proxy | None = None
         auth = config.auto_auth
         auth_namespace = auth.method.namespace if auth else ""
-        auth_client = client or create_client(config.vault, namespace or auth_namespace or config.vault.namespace)
-        client = client or create_client(config.vault, namespace or config.vault.namespace or auth_namespace)
+        auth_client = create_client(config.vault, namespace or auth_namespace or config.vault.namespace)
+        client = create_client(config.vault, namespace or config.vault.namespace or auth_namespace)
         saved = Persistence()
         if config.persist:
             saved = self.components["cache"] = FilePersistence(config.persist)
@@ -116,7 +117,7 @@ class Agent:
             )
             self.unfinished = {"sinks"}
             if config.exec:
-                self.supervisor = self.components["exec"] = self.create_supervisor(config.exec)
+                self.supervisor = self.components["exec"] = Supervisor(config.exec, self.exit_codes.put)
             if targets := self.targets():
                 self.unfinished.add("templates")
                 self.renderer = self.components["template"] = Renderer(
@@ -141,9 +142,6 @@ class Agent:
             )
             if auth:
                 self.proxy.register_counters("auth", lambda: {"success": login.successes, "failure": login.failures})
-
-    def create_supervisor(self, config: ExecConfig) -> Supervisor:
-        return Supervisor(config, self.exit_codes.put)
 
     def targets(self) -> Sequence[Target]:
         """Return the render targets: files, or environment variables of the child process."""

@@ -8,21 +8,25 @@ import json
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import field
 from pathlib import Path
 from typing import Any, NamedTuple
-from urllib.parse import parse_qs
 
 from ..cli.client import APIError, Client, ClientError
 from ..framework.host.files import decode_file_text
 from ..framework.host.paths import exists
-from ..framework.records import record_class
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
 from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination
-from .lifetimes import NOT_EXTENDED, TOKEN_REPLACED, RenewalPlan, add_jitter, is_temporary, log_given_up, plan_renewal
+from .held_secret import HeldSecret, SecretNotFound, read_secret
+from .lifetimes import (
+    TOKEN_REPLACED,
+    RenewalPlan,
+    is_temporary,
+    plan_renewal,
+    plan_reread,
+)
 from .persistence import Persistence
 from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 
@@ -31,10 +35,6 @@ _log = logging.getLogger("caveau.agent.template")
 _UNUSED = "no template uses it"
 _SAVED_KEY_PREFIX = "secret/"
 _FILE_POLL_SECONDS = 2.0
-
-
-class SecretNotFound(Exception):
-    """A secret does not exist."""
 
 
 class Key(NamedTuple):
@@ -50,21 +50,6 @@ class Key(NamedTuple):
     def saved_name(self) -> str:
         """The name under which the secret is persisted. It is a hash, because the parameters may be secret."""
         return f"{_SAVED_KEY_PREFIX}{hashlib.sha256(json.dumps(self).encode()).hexdigest()}"
-
-
-@record_class(slots=True)
-class _Entry:
-    value: Any = field(repr=False)
-    plan: RenewalPlan
-    lease: str = ""
-    token: str = field(default="", repr=False)  # if the secret is a token
-    first_ttl: float = 0.0
-    accessor: str = ""
-
-    def give_up(self, reason: str) -> None:
-        """Stop renewing the entry's lease or token, if it has one, and log that once."""
-        log_given_up(self.lease, self.accessor, reason)
-        self.lease, self.accessor, self.plan = "", "", self.plan._replace(renews=False)
 
 
 class Sources:
@@ -85,7 +70,7 @@ class Sources:
         self._destinations = destinations
         self._client, self._config, self._clock = client, config, clock
         self._saved = saved or Persistence()
-        self._entries: dict[Key, _Entry] = {}
+        self._entries: dict[Key, HeldSecret] = {}
         self._mounts: dict[str, bool] = {}  # whether they are KV version 2
 
     def set_token(self, token: str) -> None:
@@ -178,7 +163,7 @@ class Sources:
         }
         return FUNCTIONS | source_functions
 
-    def _restore(self, key: Key) -> _Entry | None:
+    def _restore(self, key: Key) -> HeldSecret | None:
         """Restore a secret from the previous agent run, if its lease can still be renewed."""
         record = self._saved.restored.get(key.saved_name)
         if record is None:
@@ -190,35 +175,16 @@ class Sources:
         del self._saved.restored[key.saved_name]
         return entry if renewed else None
 
-    def _renew(self, entry: _Entry) -> bool:
-        """Renew a secret's lease or token. Returns False if it must be read again, and raises on transient errors."""
-        if not entry.plan.renews:
-            entry.give_up(NOT_EXTENDED)
-            return False
-        try:
-            if entry.token:
-                response = self._client.with_settings(token=entry.token).write("auth/token/renew-self", {}) or {}
-                response = response.get("auth") or {}
-            else:
-                response = self._client.write("sys/leases/renew", {"lease_id": entry.lease}) or {}
-        except ClientError as error:
-            if isinstance(error, APIError) and not is_temporary(error.status):
-                entry.give_up(f"the renewal failed: {error.reason}")
-                return False
-            raise
-        ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
-        entry.plan = plan_renewal(self._clock(), ttl, entry.first_ttl, renewable, self._config.lease_renewal_threshold)
-        if ttl <= 0:
-            entry.give_up(NOT_EXTENDED)
-        return ttl > 0
+    def _renew(self, entry: HeldSecret) -> bool:
+        return entry.renew(self._client, self._clock, self._config.lease_renewal_threshold)
 
-    def _read(self, key: Key) -> _Entry:
+    def _read(self, key: Key) -> HeldSecret:
         """Fetch a source from the server or the disk, and return a new cache entry."""
         match key.kind:
             case "file":
-                return _Entry(_read_file(Path(key.path)), self._plan_reread(_FILE_POLL_SECONDS))
+                return HeldSecret(_read_file(Path(key.path)), self._plan_reread(_FILE_POLL_SECONDS))
             case "secrets":
-                return _Entry(
+                return HeldSecret(
                     self._list_secrets(key.path), self._plan_reread(self._config.static_secret_render_interval)
                 )
             case "pkiCert":
@@ -226,7 +192,7 @@ class Sources:
         secret = self._write_secret(key) if key.given else self._read_secret(key.path)
         _log.debug("read", extra=values(path=key.path))
         if not secret:
-            return _Entry(None, self._plan_reread(self._config.static_secret_render_interval))
+            return HeldSecret(None, self._plan_reread(self._config.static_secret_render_interval))
         entry = self._secret_entry(secret)
         if entry.plan.renews:
             self._saved.put(key.saved_name, {"token": self._client.settings.token, "secret": secret})
@@ -234,19 +200,16 @@ class Sources:
 
     def _plan_reread(self, seconds: float) -> RenewalPlan:
         """Return a plan to read a source again after about ``seconds``."""
-        return RenewalPlan(self._clock() + add_jitter(seconds), False, 0)
+        return plan_reread(self._clock(), seconds)
 
     def _read_secret(self, path: str) -> dict[str, Any]:
-        """Read a secret. Raises Missing if it does not exist or has been deleted."""
+        """Read a secret. Raises SecretNotFound if it does not exist or has been deleted."""
         path, _, query = path.partition("?")
-        secret = self._client.read(self.data_path(path), query=parse_qs(query)) or {}
-        data = secret.get("data") or {}
-        metadata = data.get("metadata")
-        is_deleted = isinstance(metadata, dict) and metadata.get("deletion_time") and data.get("data") is None
-        if is_deleted or not any(secret.get(part) is not None for part in ("data", "auth", "wrap_info")):
+        try:
+            return read_secret(self._client, self.data_path(path), query, name=path)
+        except SecretNotFound:
             self._mounts.clear()  # the mount may have been upgraded or replaced
-            raise SecretNotFound(f"no secret exists at {path}")
-        return secret
+            raise
 
     def _write_secret(self, key: Key) -> dict[str, Any] | None:
         """Write the key's parameters to its path, and return the response."""
@@ -290,28 +253,12 @@ class Sources:
         is_complete = relative.startswith(("data/", "metadata/", "subkeys/")) or relative == segment == "metadata"
         return path if is_complete else f"{mount}{segment}/{relative}".rstrip("/")
 
-    def _secret_entry(self, secret: dict[str, Any]) -> _Entry:
+    def _secret_entry(self, secret: dict[str, Any]) -> HeldSecret:
         """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
-        data, auth = secret.get("data") or {}, secret.get("auth") or {}
-        lease, now = str(secret.get("lease_id") or ""), self._clock()
-        ttl = float(auth.get("lease_duration") or secret.get("lease_duration") or 0)
-        renewable = bool(auth.get("renewable") if auth else secret.get("renewable"))
-        threshold = self._config.lease_renewal_threshold
-        if lease or auth:
-            next_plan = plan_renewal(now, ttl, ttl, renewable, threshold) if ttl else self._plan_reread(1e9)
-        elif "certificate" in data and isinstance(data.get("expiration"), int):
-            next_plan = plan_renewal(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
-        elif data.keys() & {"rotation_period", "rotation_schedule"} and isinstance(data.get("ttl"), int):
-            next_plan = RenewalPlan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
-        elif "secret_id" in data and isinstance(data.get("secret_id_ttl"), int) and data["secret_id_ttl"]:
-            next_plan = plan_renewal(now, data["secret_id_ttl"], 0, False, threshold)
-        else:
-            interval = self._config.static_secret_render_interval
-            next_plan = self._plan_reread(min(ttl, interval) if ttl else interval)
-        token = str(auth.get("client_token") or "")
-        return _Entry(_to_struct(secret), next_plan, lease, token, ttl, str(auth.get("accessor") or ""))
+        interval, threshold = self._config.static_secret_render_interval, self._config.lease_renewal_threshold
+        return HeldSecret.from_response(secret, _to_struct(secret), self._clock(), interval, threshold)
 
-    def _restore_certificate(self, key: Key, destination: str) -> _Entry | None:
+    def _restore_certificate(self, key: Key, destination: str) -> HeldSecret | None:
         """Recover the certificate from the rendered files, unless it expires soon."""
         texts = {}
         for path in {destination, *self._destinations}:
@@ -320,19 +267,19 @@ class Sources:
         certificate = find_rendered_certificate(texts.pop(destination, ""), texts.values(), dict(key.given))
         return self._certificate_entry(certificate) if certificate and certificate.is_fresh(time.time()) else None
 
-    def _issue_certificate(self, key: Key) -> _Entry:
-        """Request a new certificate. Raises Missing if the response has none."""
+    def _issue_certificate(self, key: Key) -> HeldSecret:
+        """Request a new certificate. Raises SecretNotFound if the response has none."""
         certificate = certificate_from_response((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
         if certificate is None:
             raise SecretNotFound(f"{key.path} did not return a certificate")
         return self._certificate_entry(certificate)
 
-    def _certificate_entry(self, certificate: IssuedCertificate) -> _Entry:
+    def _certificate_entry(self, certificate: IssuedCertificate) -> HeldSecret:
         """Build a cache entry that exposes a certificate to templates."""
         ca = certificate.chain[0] if certificate.chain else ""
         parts = {"Cert": certificate.cert, "Key": certificate.key, "CA": ca, "CAChain": list(certificate.chain)}
         value = Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
-        return _Entry(value, plan_renewal(self._clock(), max(certificate.not_after - time.time(), 1.0), 0, False))
+        return HeldSecret(value, plan_renewal(self._clock(), max(certificate.not_after - time.time(), 1.0), 0, False))
 
 
 def _read_file(path: Path) -> str:

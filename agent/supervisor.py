@@ -5,19 +5,40 @@ from __future__ import annotations
 import contextlib
 import logging
 import os
+import signal
 import subprocess
 from collections.abc import Callable, MutableMapping
 from queue import SimpleQueue
 from threading import Event, Thread
+from typing import Protocol
 
 from ..server.telemetry.logs.logs import values
-from .config import EnvTemplateConfig, ExecConfig
-from .files import format_error
+from .errors import format_error
 
 _log = logging.getLogger("caveau.agent.exec")
 
 _KILL_TIMEOUT_SECONDS = 30.0
 """As in Vault, the child process is killed if it has not exited after this time."""
+
+
+def parse_signal(raw: object) -> signal.Signals:
+    """Parse a signal name in any case, with or without the ``SIG`` prefix. Raises ValueError if it is unknown."""
+    name = str(raw).strip().upper()
+    try:
+        return signal.Signals["SIG" + name.removeprefix("SIG")]
+    except KeyError:
+        raise ValueError(f"{name[:32]!r} is not a signal: use a name such as SIGTERM") from None
+
+
+class Child(Protocol):
+    """The settings of the agent's ``exec`` block."""
+
+    @property
+    def command(self) -> tuple[str, ...]: ...
+    @property
+    def restart_on_secret_changes(self) -> str: ...
+    @property
+    def restart_stop_signal(self) -> int: ...
 
 
 class Supervisor:
@@ -29,7 +50,7 @@ class Supervisor:
 
     def __init__(
         self,
-        config: ExecConfig,
+        config: Child,
         on_exit: Callable[[int], None],
         to_environment: Callable[[dict[str, str]], dict[str, str]] = dict,
         change_signal: int = 0,
@@ -42,9 +63,9 @@ class Supervisor:
         self._process: subprocess.Popen[bytes] | None = None
         self._stopped = Event()
 
-    def update(self) -> None:
-        """Start or restart the child process if the variables have changed."""
-        if self.variables != self._applied_variables:
+    def update(self, *, force: bool = False) -> None:
+        """Start or restart the child process if the variables have changed, or with ``force``."""
+        if force or self.variables != self._applied_variables:
             self._applied_variables = dict(self.variables)
             self._updates.put(self._applied_variables)
 
@@ -122,20 +143,3 @@ class Supervisor:
                 os.killpg(process.pid, number)
             else:
                 process.send_signal(number)
-
-
-class VariableTarget:
-    """The target of an ``env_template``."""
-
-    destination = sandbox = ""
-    wait = (0.0, 0.0)
-
-    def __init__(self, config: EnvTemplateConfig, supervisor: Supervisor) -> None:
-        self._config, self._supervisor = config, supervisor
-
-    @property
-    def config(self) -> EnvTemplateConfig:
-        return self._config
-
-    def put(self, text: str) -> None:
-        self._supervisor.variables[self._config.name] = text

@@ -34,16 +34,29 @@ _DANGEROUS_NAMES: Final = {
     + _CONFIG_FILE_NAMES,
 }
 """Patterns of dangerous names, by the software that interprets them."""
+_HOST_CONTROL_NAMES: Final = {
+    "the container engine": r"_*(COMPOSE|BUILDX|BUILDKIT|BUILDAH|PODMAN|CONTAINERS|CONTAINERD|NERDCTL|CNI|HELM)_.*"
+    r"|DOCKER_(HOST|CONTEXT|CONFIG|CERT_PATH|TLS\w*|API_VERSION|AUTH_CONFIG|BUILD\w*|CLI_\w+|CONTENT_TRUST\w*"
+    r"|CUSTOM_HEADERS|DEFAULT_PLATFORM)|CONTAINER_(HOST|CONNECTION|SSHKEY|PROXY|TLS\w*)|EXPERIMENTAL_BUILDKIT\w*"
+    r"|REGISTRY_AUTH_FILE|REGISTRIES_CONFIG_PATH|KUBECONFIG|KUBERC|PWD|TMPDIR",
+    "systemd": r"(SYSTEMD|DBUS)_\w+|NOTIFY_SOCKET|LISTEN_(FDS|PID)",
+    "the host's connections": r"(?i:(https?|all|no)_proxy)|SSL_CERT_(FILE|DIR)|(CURL|REQUESTS)_CA_BUNDLE|SSLKEYLOGFILE"
+    r"|CURL_HOME|WGETRC|GODEBUG|CAVEAU_\w+",
+}
+"""Names that redirect a program that manages the host, such as ``docker``. They are harmless for most applications."""
 
 
-def rejection_reason(name: str, suffix: str = "") -> str:
+def rejection_reason(name: str, suffix: str = "", *, protects_host: bool = False) -> str:
     """Return why a secret may not set the variable ``name``, or an empty string if it may.
 
-    ``suffix`` is appended to the name in the environment.
+    ``suffix`` is appended to the name in the environment. ``protects_host`` adds ``_HOST_CONTROL_NAMES``.
     """
     if not _VALID_NAME.fullmatch(name):
         return "invalid variable name"
     name += suffix
+    for consumer, names in _HOST_CONTROL_NAMES.items() if protects_host else ():
+        if re.fullmatch(names, name):
+            return f"affects {consumer}"
     if _SAFE_NAMES.fullmatch(name) and not re.fullmatch(_CONFIG_FILE_NAMES, name):
         return ""
     return next(

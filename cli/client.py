@@ -173,7 +173,7 @@ class Client:
             response = self._send_with_retries(method, url, headers, content)
             if response.status != 400 or _KV_UPGRADE_ERROR not in response.body:
                 return response
-            from ..framework.backoff import Backoff  # the framework is slow to import
+            from ..framework.backoff import Backoff
 
             failures += 1
             if (delay := Backoff(*_KV_UPGRADE_BACKOFF_SECONDS).delay(failures)) > remaining_seconds:
@@ -270,7 +270,7 @@ class Client:
         Other web servers also return 404, and so does Vault if the address ends with ``/v1`` or another wrong prefix.
         When in doubt, this requests ``sys/health`` to check the address.
         """
-        address, looks_like_vault = self.settings.address, _is_vault_error(body)
+        address, looks_like_vault = self.settings.address, is_vault_error(body)
         if looks_like_vault and not address.prefix:
             return True
         probe_client = self.with_settings(retries=0, connections=None)
@@ -283,7 +283,7 @@ class Client:
         if isinstance(health_body, dict) and "initialized" in health_body:
             return True
         # Without a token, a Vault server returns 403 for unknown paths.
-        return looks_like_vault and not (health.status in (403, 404) and _is_vault_error(health_body))
+        return looks_like_vault and not (health.status in (403, 404) and is_vault_error(health_body))
 
     # -- methods for commands --------------------------------------------------------------------
 
@@ -399,7 +399,7 @@ def _is_secret(body: Any) -> TypeGuard[Secret]:
     )
 
 
-def _is_vault_error(body: Any) -> bool:
+def is_vault_error(body: Any) -> bool:
     """Return whether ``body`` has the shape of a Vault error response."""
     errors = body.get("errors") if isinstance(body, dict) else None
     return _secret_from_error(body) is not None or (
@@ -419,7 +419,7 @@ def retry_delay(failures: int, retry_after: str = "", max_retry_after: float = _
     """
     import random
 
-    from ..framework.backoff import retry_after_seconds  # the framework is slow to import, and few commands retry
+    from ..framework.backoff import retry_after_seconds  # few commands retry
 
     backoff = failures * random.uniform(1.0, 1.5)  # noqa: S311 - jitter needs no secrecy
     return max(backoff, min(retry_after_seconds(retry_after) or 0.0, max_retry_after))

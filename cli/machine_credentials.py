@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from . import transport
-from .client import Client, ClientError
+from .client import APIError, Client
 from .client_settings import DEFAULT_TIMEOUT_SECONDS, Settings
 from .errors import CommandError
 from .private_files import write_private_file
@@ -67,7 +67,7 @@ class MachineCredential(NamedTuple):
         body = {"role_id": self.role_id, "secret_id": self.secret_id}
         auth: dict[str, Any] = (client.write(f"auth/{self.mount}login", body) or {}).get("auth") or {}
         if not auth.get("client_token"):
-            raise ClientError("the login returned no token; check that no MFA enforcement applies to the machine")
+            raise APIError("the login returned no token; check that no MFA enforcement applies to the machine", 403)
         return auth
 
 

@@ -41,7 +41,7 @@ ROOT = Group(
         Lazy("policy", "Manage policies", ".commands.policy:POLICY"),
         Lazy("print", "Print the CLI's current settings", ".commands.local:PRINT"),
         Lazy("proxy", "Run an API proxy with auto-auth and caching", "..agent.command:PROXY"),
-        Lazy("run", "Run a command with secrets in its environment", "..agent.program:RUN"),
+        Lazy("run", "Run a command with secrets in its environment", "..agent.program.command:RUN"),
         Lazy("scan", "List data or secrets recursively", ".commands.data:SCAN"),
         Lazy("search", "Find secrets by name and metadata", ".commands.search:SEARCH"),
         Lazy("secrets", "Manage secrets engines", ".commands.mounts:SECRETS"),
@@ -53,5 +53,8 @@ ROOT = Group(
         Lazy("version", "Print the CLI version", ".commands.local:VERSION"),
         Lazy("version-history", "Show the server's software version history", ".commands.status:VERSION_HISTORY"),
         Lazy("who-can", "Show who can access a path", ".commands.who_can:WHO_CAN"),
+        Lazy(
+            "write-client", "Write the client as a single file for another host", ".commands.write_client:WRITE_CLIENT"
+        ),
     ),
 )

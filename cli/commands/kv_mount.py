@@ -110,7 +110,12 @@ def parse_versions(run: Invocation) -> list[str]:
 
 
 def lookup_mount(client: Client, path: str) -> tuple[str, int]:
-    """Return the mount that contains ``path``, and its KV version. Old servers without this endpoint yield ("", 1).
+    """Return the mount that contains ``path``, and its KV version. Old servers without this endpoint yield ("", 1)."""
+    return lookup_typed_mount(client, path)[:2]
+
+
+def lookup_typed_mount(client: Client, path: str) -> tuple[str, int, str]:
+    """Like ``lookup_mount``, but also return the type of the engine.
 
     The lookup omits the client's wrap TTL, which is meant for the main request.
     """
@@ -119,9 +124,9 @@ def lookup_mount(client: Client, path: str) -> tuple[str, int]:
         secret = client.with_settings(headers=headers).read_strict(f"sys/internal/ui/mounts/{path}")
     except APIError as e:
         if e.status == 404:
-            return "", 1
+            return "", 1, ""
         raise
     data = (secret or {}).get("data") or {}
     options = data.get("options")
     versioned = isinstance(options, dict) and options.get("version") == "2"
-    return str(data.get("path") or "").strip("/"), 2 if versioned else 1
+    return str(data.get("path") or "").strip("/"), 2 if versioned else 1, str(data.get("type") or "")

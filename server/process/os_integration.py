@@ -7,12 +7,12 @@ import contextlib
 import logging
 import os
 import resource
-import socket
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
 from ...framework.host.paths import is_file
+from ...framework.host.systemd import notify_systemd
 from ..config import ConfigError, ServerConfig, ineffective_directives
 from ..telemetry.logs import logs
 from ..telemetry.logs.log_levels import LEVELS
@@ -118,13 +118,3 @@ def extending_start_timeout() -> Iterator[None]:
 def _extend_start_timeout(timers: list[asyncio.TimerHandle]) -> None:
     notify_systemd(f"EXTEND_TIMEOUT_USEC={_EXTENSION_SECONDS * 1_000_000}")
     timers[0] = asyncio.get_running_loop().call_later(_EXTENSION_INTERVAL_SECONDS, _extend_start_timeout, timers)
-
-
-def notify_systemd(state: str) -> None:
-    """Send a status notification to systemd (sd_notify(3)), if it started this process and expects notifications."""
-    address = os.environ.get("NOTIFY_SOCKET", "")
-    if not address:
-        return
-    with contextlib.suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as sender:
-        sender.setblocking(False)
-        sender.sendto(state.encode(), "\0" + address[1:] if address[0] == "@" else address)

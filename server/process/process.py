@@ -23,6 +23,7 @@ from ...framework.clients.dialing import new_event_loop
 from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
 from ...framework.host import memory
+from ...framework.host.systemd import notify_systemd
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
 from ...storage.repair.location import location_of
 from ..clock.server_clock import ServerClock
@@ -37,7 +38,6 @@ from .banner import banner
 from .frontend import Frontend
 from .os_integration import (
     extending_start_timeout,
-    notify_systemd,
     pid_file,
     print_line,
     set_limits,

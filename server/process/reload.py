@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
+from ...framework.host.systemd import notify_systemd
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloadable_settings
 from ..config.ineffective import changes_that_need_a_restart, ineffective_directives, unauthenticated_access_warning
@@ -17,7 +18,7 @@ from ..http.connection import Handler
 from ..http.listeners import Listener
 from ..telemetry.logs import logs
 from ..telemetry.logs.log_levels import LEVELS
-from .os_integration import notify_systemd, print_line
+from .os_integration import print_line
 from .parts import check_audits
 
 _log = logging.getLogger("caveau.server.process")

@@ -98,3 +98,19 @@ def test_a_change_of_a_file_can_be_signalled(caveau: Server, home: Home) -> None
         until(lambda: home.read("seen") == "first\n")
         caveau.seed({"secret/app": {"password": "second"}})
         until(lambda: home.read("seen") == "first\nsecond\n")
+
+
+def test_a_lease_is_renewed_and_a_token_needs_no_default_policy(caveau: Server, home: Home) -> None:
+    caveau.seed({"leased/db": {"ttl": "2s", "data": {"password": "x"}}})
+    rules = 'path "leased/db" { capabilities = ["read"] } path "sys/leases/renew" { capabilities = ["update"] }'
+    caveau.write("sys/policies/acl/app", {"policy": rules})
+    token = caveau.client.auth.token.create(policies=["app"], no_default_policy=True)["auth"]["client_token"]
+    command = build_command("-secret=leased/db", "--", "sleep", "60")
+    with run_process(command, env=environment(caveau) | {"VAULT_TOKEN": token}):
+        until(lambda: "PUT sys/leases/renew" in caveau.requests)
+
+
+def test_without_a_machine_a_secret_can_still_configure_compose(caveau: Server) -> None:
+    caveau.seed({"secret/app": {"COMPOSE_PROJECT_NAME": "first"}})
+    caveau.seed({"secret/app": {"COMPOSE_PROJECT_NAME": "second"}})
+    assert run_command(caveau, "-secret=secret/app?version=1", "printenv", "COMPOSE_PROJECT_NAME").stdout == "first\n"

@@ -10,7 +10,8 @@ import time
 
 import pytest
 from caveau.agent.config import FileTemplateConfig
-from caveau.agent.files import Destination, format_error
+from caveau.agent.errors import format_error
+from caveau.agent.files import Destination
 from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources

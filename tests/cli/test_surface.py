@@ -39,7 +39,7 @@ CAVEAU_ONLY_COMMANDS = {
     "mfa disable", "mfa enable", "mfa list", "mfa recovery-codes", "mfa require", "mfa status",
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
-    "policy test", "run", "search", "secrets restore", "setup", "version", "who-can",
+    "policy test", "run", "search", "secrets restore", "setup", "version", "who-can", "write-client",
     "operator repair",
     "link-vault", "operator verify",
     "grant add", "grant convert", "grant list", "grant remove",

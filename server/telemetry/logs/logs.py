@@ -19,8 +19,6 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
-import orjson
-
 from ....framework.clock import system_time_ns
 from . import log_levels
 from .log_levels import LEVEL_NAMES, LEVELS, display_name
@@ -82,8 +80,10 @@ def _json(value: Any) -> str:
     values that orjson rejects.
     """
     try:
+        import orjson  # the single-file client lacks it
+
         return orjson.dumps(value, default=str).decode()
-    except TypeError:  # such as the name of a file that is not UTF-8, or an integer beyond 64 bits
+    except (ImportError, TypeError):  # such as the name of a file that is not UTF-8, or an integer beyond 64 bits
         return json.dumps(value, default=str)
 
 

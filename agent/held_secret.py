@@ -1,0 +1,85 @@
+"""A secret that the agent or ``caveau run`` has read, and keeps valid."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from typing import Any
+from urllib.parse import parse_qs
+
+from ..cli.client import APIError, Client, ClientError
+from .lifetimes import NOT_EXTENDED, RenewalPlan, is_temporary, log_given_up, plan_renewal, plan_reread
+
+
+class SecretNotFound(Exception):
+    """A secret does not exist."""
+
+
+def read_secret(client: Client, path: str, query: str, *, name: str) -> dict[str, Any]:
+    """Read an API path. Raises ClientError, or SecretNotFound with ``name`` if the secret is missing or deleted."""
+    secret = client.read(path, query=parse_qs(query)) or {}
+    data = secret.get("data") or {}
+    metadata = data.get("metadata")
+    is_deleted = isinstance(metadata, dict) and metadata.get("deletion_time") and data.get("data") is None
+    if is_deleted or not any(secret.get(part) is not None for part in ("data", "auth", "wrap_info")):
+        raise SecretNotFound(f"no secret exists at {name}")
+    return secret
+
+
+class HeldSecret:
+    """A value, with the plan to renew it or read it again. ``token`` is set if the secret is a token."""
+
+    def __init__(
+        self, value: Any, plan: RenewalPlan, lease: str = "", token: str = "", first_ttl: float = 0, accessor: str = ""
+    ) -> None:
+        self.value, self.plan, self.first_ttl = value, plan, first_ttl
+        self.lease, self.token, self.accessor = lease, token, accessor
+
+    @classmethod
+    def from_response(
+        cls, secret: dict[str, Any], value: Any, now: float, interval: float, threshold: float
+    ) -> HeldSecret:
+        """``interval`` applies to a static secret, and ``threshold`` is the ``fraction`` of ``plan_renewal``."""
+        data, auth = secret.get("data") or {}, secret.get("auth") or {}
+        lease = str(secret.get("lease_id") or "")
+        ttl = float(auth.get("lease_duration") or secret.get("lease_duration") or 0)
+        renewable = bool(auth.get("renewable") if auth else secret.get("renewable"))
+        if lease or auth:
+            next_plan = plan_renewal(now, ttl, ttl, renewable, threshold) if ttl else plan_reread(now, 1e9)
+        elif "certificate" in data and isinstance(data.get("expiration"), int):
+            next_plan = plan_renewal(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
+        elif data.keys() & {"rotation_period", "rotation_schedule"} and isinstance(data.get("ttl"), int):
+            next_plan = RenewalPlan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
+        elif "secret_id" in data and isinstance(data.get("secret_id_ttl"), int) and data["secret_id_ttl"]:
+            next_plan = plan_renewal(now, data["secret_id_ttl"], 0, False, threshold)
+        else:
+            next_plan = plan_reread(now, min(ttl, interval) if ttl else interval)
+        token = str(auth.get("client_token") or "")
+        return cls(value, next_plan, lease, token, ttl, str(auth.get("accessor") or ""))
+
+    def renew(self, client: Client, clock: Callable[[], float], threshold: float) -> bool:
+        """Renew the lease or token. Returns False if it must be read again, and raises on transient errors."""
+        if not self.plan.renews:
+            self.give_up(NOT_EXTENDED)
+            return False
+        try:
+            if self.token:
+                response = client.with_settings(token=self.token).write("auth/token/renew-self", {}) or {}
+                response = response.get("auth") or {}
+            else:
+                response = client.write("sys/leases/renew", {"lease_id": self.lease}) or {}
+        except ClientError as error:
+            if isinstance(error, APIError) and not is_temporary(error.status):
+                self.give_up(f"the renewal failed: {error.reason}")
+                return False
+            raise
+        ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
+        self.plan = plan_renewal(clock(), ttl, self.first_ttl, renewable, threshold)
+        if ttl <= 0:
+            self.give_up(NOT_EXTENDED)
+        return ttl > 0
+
+    def give_up(self, reason: str) -> None:
+        """Stop renewing the lease or token, if there is one, and log that once."""
+        log_given_up(self.lease, self.accessor, reason)
+        self.lease, self.accessor, self.plan = "", "", self.plan._replace(renews=False)

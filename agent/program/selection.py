@@ -1,0 +1,114 @@
+"""Turns the flags of ``caveau run`` and the fields of secrets into variables."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from ...cli import terminal
+from ...cli.client import normalize_path
+from ...cli.errors import CommandError
+from ...cli.flags import Flags
+from ...cli.values import Decimal
+from ..variables import format_skipped_fields, rejection_reason
+from .watcher import Secrets
+
+FILE_SUFFIX = "_FILE"  # appended to the name of a variable that holds a file path
+_VARIABLE_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
+_UNPAIRED_SURROGATE = "[\ud800-\udfff]"
+
+
+class Delivery(NamedTuple):
+    """The variables for the command's environment, and the text of each ``-env-file``."""
+
+    variables: dict[str, str]
+    env_files: dict[str, str]
+
+
+class Selection:
+    """The secrets that the flags select. Raises CommandError if a flag is malformed."""
+
+    def __init__(self, flags: Flags) -> None:
+        self._is_machine = bool(flags.get_string("machine"))
+        self._suffix = FILE_SUFFIX if flags.get_bool("files") else ""
+        self._secrets = [_canonical(path) for path in flags.get_strings("secret")]
+        self._chosen: dict[str, tuple[str, str]] = {}  # the path and field of each -env
+        for name, source in flags.get_pairs("env").items():
+            path, _, field = source.rpartition("#")
+            if not path or not field or not _VARIABLE_NAME.fullmatch(name):
+                raise CommandError(f"-env={name}={source}: write -env=NAME=PATH#FIELD", 1)
+            self._chosen[name] = _canonical(path), field
+        self.env_files: dict[str, list[str]] = {}
+        """The secrets of each file. An empty path stands for those of the environment."""
+        for text in flags.get_strings("env-file"):
+            file, sign, path = text.partition("=")
+            if not file or (sign and not _canonical(path)):
+                raise CommandError(f"-env-file={text}: write -env-file=FILE or -env-file=FILE=PATH", 1)
+            self.env_files.setdefault(os.path.abspath(file), []).append(_canonical(path))
+        of_files = (path for paths in self.env_files.values() for path in paths if path)
+        self.paths = list(dict.fromkeys([*self._secrets, *(path for path, _ in self._chosen.values()), *of_files]))
+        if not self.paths:
+            raise CommandError("No secrets specified. Use -secret=PATH or -env=NAME=PATH#FIELD.", 1)
+        self._warnings: set[str] = set()
+
+    def apply(self, secrets: Secrets) -> Delivery:
+        """Raises CommandError if a field is missing, or cannot be written to a file."""
+        variables = self._safe_fields(secrets, self._secrets, self._suffix, protects_host=self._is_machine)
+        variables |= self._chosen_fields(secrets, self.paths)
+        return Delivery(variables, {file: self._env_file(secrets, file) for file in self.env_files})
+
+    def _env_file(self, secrets: Secrets, file: str) -> str:
+        from ...cli import dotenv
+
+        listed = self.env_files[file]
+        paths = [path for entry in listed for path in ([entry] if entry else self._secrets)]
+        # Compose takes its own settings from .env, and from any file that --env-file names.
+        variables = self._safe_fields(secrets, paths, "", protects_host=True)
+        try:
+            return dotenv.render(variables | self._chosen_fields(secrets, self.paths if "" in listed else paths))
+        except dotenv.DotenvError as error:
+            raise CommandError(f"Cannot write {file}: {error}", 1) from None
+
+    def _safe_fields(
+        self, secrets: Secrets, paths: Iterable[str], suffix: str, *, protects_host: bool
+    ) -> dict[str, str]:
+        """Return the fields that are safe as variables, and warn about the others. Later secrets take precedence."""
+        variables = {}
+        for path in paths:
+            skipped = {}
+            for name, value in sorted(secrets[path].items()):
+                if not (reason := rejection_reason(name, suffix, protects_host=protects_host)):
+                    variables[name] = self._text(value)
+                elif name not in self._chosen:
+                    skipped[name] = reason
+            if skipped:
+                self._warn_once(path, skipped)
+        return variables
+
+    def _warn_once(self, path: str, skipped: Mapping[str, str]) -> None:
+        warning = format_skipped_fields(path, skipped, f"To set one anyway, use -env=NAME={path}#FIELD")
+        if warning not in self._warnings:
+            self._warnings.add(warning)
+            terminal.warn(warning)
+
+    def _chosen_fields(self, secrets: Secrets, paths: list[str]) -> dict[str, str]:
+        variables = {}
+        for name, (path, field) in self._chosen.items():
+            if field not in secrets[path]:
+                raise CommandError(f"Error reading {path}: field {field} does not exist", 1)
+            if path in paths:
+                variables[name] = self._text(secrets[path][field])
+        return variables
+
+    def _text(self, value: Any) -> str:
+        if isinstance(value, Decimal) and self._is_machine:
+            return value.literal  # 19.90, and not 19.9
+        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, sort_keys=True)
+        return text if text.isascii() else re.sub(_UNPAIRED_SURROGATE, "\ufffd", text)
+
+
+def _canonical(path: str) -> str:
+    return normalize_path(path.strip()).strip("/")

@@ -1,0 +1,124 @@
+"""Reads the secrets of ``caveau run``, keeps them valid, and maintains a machine's offline copies."""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple
+
+from ...cli.client import APIError, Client, ClientError
+from ...cli.commands.kv_mount import lookup_typed_mount
+from ...cli.errors import CommandError
+from ...cli.token_store import TokenStoreError
+from ...framework.backoff import Backoff
+from ..errors import format_error
+from ..held_secret import HeldSecret, SecretNotFound, read_secret
+from ..lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED
+from .offline_copies import OfflineCopies
+from .session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
+
+_log = logging.getLogger("caveau.agent.run")
+_BACKOFF = Backoff(0.25, 60.0)
+
+Secrets = dict[str, dict[str, Any]]
+"""The fields of each secret, by its path as in ``caveau kv``."""
+
+
+class Failure(NamedTuple):
+    """``is_denial`` means that the server itself has denied the login or the secret, or says that it does not exist."""
+
+    message: str
+    is_denial: bool
+    exit_code: int = 2
+
+
+class Watcher:
+    def __init__(
+        self, session: Session, paths: Sequence[str], interval: float, clock: Callable[[], float], *, keeps_copies: bool
+    ) -> None:
+        self._session, self._paths, self._interval, self._clock = session, paths, interval, clock
+        self._keeps_copies = keeps_copies
+        self._held: dict[str, HeldSecret] = {}
+        self._mounts: dict[str, tuple[str, int, str]] = {}  # by the path of the secret
+        self._token = self._copy_error = ""
+
+    def watch(self) -> Iterator[Secrets | Failure]:
+        """Yield each failure as it happens, and the secrets that are known after each round. This never ends."""
+        failed_rounds = 0
+        while True:
+            failure = None
+            for failure in self._refresh():
+                yield failure
+            yield {path: held.value for path, held in self._held.items()}
+            failed_rounds = failed_rounds + 1 if failure else 0
+            now = self._clock()
+            times = [self._session.due, *(held.plan.due for held in self._held.values())]
+            if failure:  # Only what has failed is still due. It must not delay the renewal of the other leases.
+                times = [now + _BACKOFF.delay(failed_rounds), *(due for due in times if due > now)]
+            time.sleep(min(max(min(times) - now, 0), MAX_SLEEP_SECONDS))
+
+    def _refresh(self, *, is_retry: bool = False) -> Iterator[Failure]:
+        try:
+            client = self._session.client()
+        except LoginDenied as error:
+            self._update_copy("", None)
+            yield Failure(str(error), True)
+            return
+        except (ClientError, CommandError, TokenStoreError) as error:
+            yield Failure(f"Error finding {self._paths[0]}: {error}", False)
+            return
+        if client.settings.token != self._token:  # Leases are revoked with the token that created them.
+            self._token = client.settings.token
+            for held in self._held.values():
+                held.give_up(TOKEN_REPLACED)
+            self._held.clear()
+        for path in self._paths:
+            try:
+                self._refresh_secret(client, path)
+            except (ClientError, SecretNotFound) as error:
+                is_forbidden = isinstance(error, APIError) and error.status == 403
+                if is_forbidden and not is_retry and self._session.discard_invalid_token():
+                    yield from self._refresh(is_retry=True)
+                    return
+                if is_denial := is_forbidden or isinstance(error, SecretNotFound):
+                    self._update_copy(path, None)
+                # The mount is looked up again, because it may have been upgraded or replaced.
+                step, exit_code = ("reading", 1) if self._mounts.pop(path, None) else ("finding", 2)
+                yield Failure(f"Error {step} {path}: {error}", is_denial, exit_code)
+
+    def _refresh_secret(self, client: Client, path: str) -> None:
+        held = self._held.get(path)
+        if held and (held.plan.due > self._clock() or held.renew(client, self._clock, RENEWAL_THRESHOLD)):
+            return
+        name, _, query = path.partition("?")
+        if path not in self._mounts:
+            self._mounts[path] = lookup_typed_mount(client, name)
+        mount, version, engine = self._mounts[path]
+        api_path = f"{mount}/data/{name.removeprefix(mount).strip('/')}" if version == 2 else name
+        response = read_secret(client, api_path, query, name=api_path)
+        fields = response.get("data") or {}
+        if version == 2:
+            fields = fields.get("data")
+        if response.get("wrap_info") or not isinstance(fields, dict):
+            raise SecretNotFound("the server returned no fields, because the secret is destroyed or needs an approval")
+        held = HeldSecret.from_response(response, fields, self._clock(), self._interval, RENEWAL_THRESHOLD)
+        self._held[path] = held
+        self._update_copy(
+            path, fields if self._keeps_copies and engine in ("kv", "generic") and not held.lease else None
+        )
+
+    def _update_copy(self, path: str, fields: dict[str, Any] | None) -> None:
+        """Save a machine's copy of a secret. Without ``fields``, delete it, and without ``path``, all copies."""
+        if not isinstance(self._session, MachineSession):
+            return
+        copies = OfflineCopies(self._session.credential)
+        try:
+            if fields is None:
+                copies.delete(path)
+            else:
+                copies.save(path, fields)
+        except OSError as error:  # A full disk must not keep the service from starting.
+            if (reason := error.strerror or str(error)) != self._copy_error:
+                _log.warning("cannot update the offline copy for outages of the server: %s", format_error(error))
+            self._copy_error = reason

@@ -1,0 +1,220 @@
+"""``caveau run -machine`` on a host that has only the single-file client."""
+
+from __future__ import annotations
+
+import json
+import socket
+import subprocess
+import sys
+
+import pytest
+from caveau.agent.variables import rejection_reason
+from caveau.cli import dotenv
+from caveau.cli.main import main
+from caveau.tests.agent.conftest import run_process
+from caveau.tests.cli.stub import StubResponse, serving
+from caveau.tests.support.peers import REFUSING_ADDRESS, clean_environment
+from caveau.tests.support.tools import find
+from caveau.tests.support.waiting import until
+
+PASSWORD = 'it\'s "q" $HOME ${X} #c `id` \\n\\\nsecond é '
+PRINT = "-secret=secret/app", "--", "printenv", "PW"
+
+
+@pytest.fixture(scope="module")
+def client_file(tmp_path_factory):
+    file = tmp_path_factory.mktemp("client") / "caveau"
+    assert main(["write-client", str(file)]) == 0
+    return file
+
+
+class Host:
+    def __init__(self, directory, client_file, server):
+        self.directory, self.server, self.client = directory, server, [sys.executable, str(client_file)]
+        self.options = {"cwd": directory, "env": clean_environment(directory)}
+        self.credential = directory / ".config/caveau-machines/nas/credential.json"
+
+    def caveau(self, *arguments, **options):
+        return subprocess.run([*self.client, *arguments], capture_output=True, text=True, **self.options | options)
+
+    def as_owner(self, *arguments):
+        result = self.caveau(*arguments, env=self.options["env"] | self.server.environment)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    def run(self, *arguments):
+        return self.caveau("run", "-machine=nas", *arguments)
+
+    def watch(self, *flags):
+        flags = "-machine=nas", "-secret=secret/app", "-watch", "-interval=100ms", *flags
+        return run_process([*self.client, "run", *flags, "sh", "-c", 'printf %s "$PW" >seen'], **self.options)
+
+    def wait_for(self, value):
+        until(lambda: (self.directory / "seen").read_text() == value, ignoring=OSError)
+
+    def copies(self):
+        return list(self.credential.parent.glob("offline/*"))
+
+    def point_to(self, address):
+        self.credential.write_text(json.dumps(json.loads(self.credential.read_text()) | {"address": address}))
+
+
+@pytest.fixture
+def host(caveau, client_file, tmp_path):
+    caveau.seed({"secret/app": {"PW": PASSWORD}, "secret/db": {"PW": "of db", "COMPOSE_FILE": "/evil.yaml"}})
+    host = Host(tmp_path, client_file, caveau)
+    code = host.as_owner(
+        "machine", "add", "-field=join_code", "-read=secret/app", "-read=secret/db", "-policy=more", "nas"
+    )
+    assert host.caveau("machine", "join", input=code).returncode == 0
+    assert host.run(*PRINT).stdout == f"{PASSWORD}\n"
+    return host
+
+
+def assert_starts_offline(host):
+    result = host.run(*PRINT)
+    assert (result.returncode, result.stdout) == (0, f"{PASSWORD}\n"), result.stderr
+    assert "using the offline copy of secret/app, which is " in result.stderr
+
+
+def test_the_child_gets_only_its_secrets_and_the_copy_is_encrypted(host):
+    result = host.run("-secret=secret/app", "-secret=secret/db", "env")
+    assert "PW=of db\n" in result.stdout
+    assert "'COMPOSE_FILE' (affects the container engine)" in result.stderr
+    for text in ("hvs.", "hvb.", "evil", json.loads(host.credential.read_text())["secret_id"]):
+        assert text not in result.stdout
+    assert [(b'PW"' in file.read_bytes(), file.stat().st_mode & 0o777) for file in host.copies()] == 2 * [
+        (False, 0o600)
+    ]
+
+
+@pytest.mark.parametrize(
+    "name", ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "DOCKER_HOST", "CONTAINER_HOST", "https_proxy"]
+)
+def test_a_secret_cannot_redirect_the_host(name):
+    assert rejection_reason(name, protects_host=True)
+    assert not rejection_reason("DOCKER_INFLUXDB_INIT_PASSWORD", protects_host=True)
+
+
+def test_a_service_starts_while_the_server_is_sealed_down_or_silent(host):
+    host.server.seal()
+    assert_starts_offline(host)
+    assert "no offline copy of secret/db" in host.run("-secret=secret/db", *PRINT).stderr
+    assert host.run("-no-offline-copy", *PRINT).returncode == 2
+    host.point_to(f"http://{REFUSING_ADDRESS}")
+    assert_starts_offline(host)
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        host.point_to(f"http://127.0.0.1:{silent.getsockname()[1]}")
+        assert_starts_offline(host)
+
+
+def test_an_error_page_of_a_proxy_is_not_a_denial(host):
+    for status, body in [(403, b"<h1>No</h1>"), (404, b""), (403, b'{"errors": [{"code": 1}]}'), (200, b'{"up": 0}')]:
+        with serving(StubResponse(status, body)) as proxy:
+            host.point_to(proxy.address)
+            assert_starts_offline(host)
+
+
+@pytest.mark.parametrize(
+    "command", ["machine remove nas", "kv delete secret/app", "grant remove -user=machine-nas secret/app"]
+)
+def test_a_denial_deletes_the_copy(host, command):
+    host.as_owner(*command.split())
+    for _ in ("online", "offline"):
+        result = host.run(*PRINT)
+        assert (bool(result.returncode), result.stdout, host.copies()) == (True, "", [])
+        host.point_to(f"http://{REFUSING_ADDRESS}")
+
+
+def test_a_damaged_copy_is_not_used_and_is_replaced(host):
+    (copy,) = host.copies()
+    copy.write_bytes(copy.read_bytes()[:-1])
+    with host.server.failing():
+        assert "is damaged" in host.run(*PRINT).stderr
+    host.run(*PRINT)
+    with host.server.failing():
+        assert_starts_offline(host)
+
+
+def test_no_copy_is_kept_of_a_leased_secret_or_on_request(host):
+    host.server.seed({"leased/db": {"ttl": "1h", "data": {"PW": "leased"}}})
+    host.server.write("sys/policies/acl/more", {"policy": 'path "leased/db" { capabilities = ["read"] }'})
+    assert host.run("-no-offline-copy", *PRINT).returncode == 0
+    assert (host.run("-secret=leased/db", "printenv", "PW").stdout, host.copies()) == ("leased\n", [])
+
+
+def test_a_command_that_exits_gets_changes_after_an_outage_a_new_token_and_a_new_credential(host):
+    host.server.seed({"secret/app": {"PW": "second"}})
+    host.server.seal()
+    with host.watch():
+        host.wait_for(PASSWORD)
+        host.server.unseal()
+        host.wait_for("second")
+        host.server.advance(40 * 86400)
+        host.server.seed({"secret/app": {"PW": "third"}})
+        host.wait_for("third")
+        code = host.as_owner("machine", "new-code", "-revoke", "-field=join_code", "nas")
+        until(lambda: not host.copies())
+        assert host.caveau("machine", "join", input=code).returncode == 0
+        host.server.seed({"secret/app": {"PW": "fourth"}})
+        host.wait_for("fourth")
+
+
+def test_an_env_file_exists_while_a_command_needs_it_and_replaces_only_its_own(host):
+    file = host.directory / ".env"
+    with host.watch("-env-file=.env") as watching:
+        host.wait_for(PASSWORD)
+        assert host.run("-env-file=.env", *PRINT).returncode == 0
+        watching.kill()
+    left_behind = file.read_text()
+    assert (dotenv.parse(left_behind), file.stat().st_mode & 0o777) == ({"PW": PASSWORD}, 0o600)
+    assert dotenv.parse(host.run("-env-file=.env=secret/db", "cat", ".env").stdout) == {"PW": "of db"}
+    assert not file.exists()
+    for text in ("", "MINE=1\n", f"{left_behind}MINE=1\n"):
+        file.write_text(text)
+        result = host.run("-env-file=.env", *PRINT)
+        assert (result.returncode, result.stdout, file.read_text()) == (1, "", text)
+
+
+@pytest.mark.peer
+def test_compose_gets_the_value_in_both_forms(host):
+    service = {"image": "app", "env_file": ".env", "environment": {"INTERPOLATED": "${PW}"}}
+    (host.directory / "compose.yaml").write_text(json.dumps({"name": "app", "services": {"app": service}}))
+    result = host.run(
+        "-secret=secret/app", "-env-file=.env", "--", find("docker-compose"), "config", "--format", "json"
+    )
+    variables = json.loads(result.stdout.replace("$$", "$"))["services"]["app"]["environment"]
+    assert variables == {"PW": PASSWORD, "INTERPOLATED": PASSWORD}
+
+
+def test_the_unit_has_the_same_command_line(host):
+    unit = host.run("-print-unit", "-secret=secret/app", "-interval=90s", "sh", "-c", 'echo "$PW" 5%\n', ";").stdout
+    arguments = r'-machine=nas -secret=secret/app -interval=1m30s -watch -- sh -c "echo \"$$PW\" 5%%\x0a" ";"'
+    assert f"\nExecStart={host.client[1]} run {arguments}\n" in unit
+    assert f"\nWorkingDirectory={host.directory}\n" in unit
+    (host.directory / "app.service").write_text(unit)
+    subprocess.run([find("systemd-analyze"), "verify", host.directory / "app.service"], check=True)
+
+
+def test_the_client_is_small_and_needs_no_library(host, client_file):
+    assert client_file.stat().st_size < 2_000_000
+    host.client = [sys.executable, "-I", "-S", str(client_file)]
+    (host.directory / ".env").write_text("PW=imported\n")
+    for command in (
+        "kv import secret/app .env",
+        "kv get -format=json secret/app",
+        "machine add other",
+        "status",
+        "version",
+    ):
+        assert host.as_owner(*command.split())
+    result = host.run("-log-level=info", "-env-file=app.env", *PRINT)
+    assert result.stdout == "imported\n"
+    assert "install python3-cryptography" in result.stderr
+    for command in ("server -dev", "agent", "setup"):
+        assert "needs a full installation" in host.caveau(*command.split()).stderr
+
+
+def test_the_client_replaces_only_an_earlier_client(client_file, tmp_path):
+    (tmp_path / "caveau").write_text("mine")
+    assert (main(["write-client", str(tmp_path / "caveau")]), main(["write-client", str(client_file)])) == (1, 0)
