@@ -45,6 +45,7 @@ nav:
       - Overview and quick start: overview.md
       - installation.md
       - home.md
+      - services.md
       - server.md
       - login-proxy.md
       - web.md
