@@ -33,6 +33,11 @@ def parse(text: str) -> int:
     return sign * total
 
 
+def to_seconds(nanoseconds: int) -> int:
+    """Round a duration down to seconds. A positive one never becomes 0, which the server reads as "not set"."""
+    return nanoseconds // SECOND or int(nanoseconds > 0)
+
+
 def format_go(nanoseconds: int) -> str:
     """Format a duration as Go does: ``1h0m0s``, ``1.5s``, ``0s``."""
     if nanoseconds < 0:

@@ -51,6 +51,11 @@ def parse_duration(raw: Any) -> float:
     return float(seconds)
 
 
+def whole_seconds(seconds: float) -> int:
+    """Drop the fraction of a duration. A positive one never becomes 0, which often means "default" or "unlimited"."""
+    return 1 if 0 < seconds < 1 else int(seconds)
+
+
 def _as_written_in_yaml(raw: Any) -> Any:
     """Convert text such as ``3600.00`` or ``100e3``, which ``apply`` sends because it could be a password."""
     return float(raw) if isinstance(raw, str) and _AMBIGUOUS_NUMBER.fullmatch(raw) else raw
@@ -85,11 +90,11 @@ def _parse_duration_text(text: str) -> float:
 
 
 def _parse_seconds(raw: Any) -> int:
-    """Parse a duration into whole seconds, rounding down. Raises ValueError if it is invalid or negative."""
+    """Parse a duration into whole seconds. Raises ValueError if it is invalid or negative."""
     seconds = parse_duration(raw)
     if seconds < 0:
         raise ValueError("cannot provide negative value")
-    return int(seconds)
+    return whole_seconds(seconds)
 
 
 def _parse_string(raw: Any) -> str:
@@ -332,7 +337,7 @@ INT = Wire("int", {"type": "integer"}, _parse_int, int, normalize=_normalize_dec
 NUMBER = Wire("float", {"type": "number", "format": "float"}, _parse_number, float)
 BOOL = Wire("bool", {"type": "boolean"}, parse_bool, bool)
 SECONDS = Wire("duration (sec)", {"type": "string", "format": "duration"}, _parse_seconds, int)
-SIGNED_SECONDS = Wire("signed duration (sec)", SECONDS.schema, lambda raw: int(parse_duration(raw)), int)
+SIGNED_SECONDS = Wire("signed duration (sec)", SECONDS.schema, lambda raw: whole_seconds(parse_duration(raw)), int)
 MOMENT = Wire("time", {"type": "string", "format": "date-time"}, parse_moment, lambda: None)
 COMMA_STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _parse_comma_strings, list, splits=True)
 LIMITS = Wire("slice", COMMA_STRINGS.schema, _parse_restrictions, list, splits=True)

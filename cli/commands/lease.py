@@ -20,7 +20,7 @@ def lookup(run: Invocation) -> int:
 def renew(run: Invocation) -> int:
     """Run ``lease renew``: request an extension of a lease by ``-increment``, and print the renewed lease."""
     lease = _lease_id_argument(run)
-    increment = run.flags.get_int("increment") // durations.SECOND
+    increment = durations.to_seconds(run.flags.get_int("increment"))
     with run.on_error(f"Error renewing {lease}"):
         secret = run.client.write("sys/leases/renew", {"increment": increment, "lease_id": lease})
     return run.print_secret(secret or {})

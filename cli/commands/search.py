@@ -13,7 +13,7 @@ def search(run: Invocation) -> int:
     flags = run.flags
     query = {"query": " ".join(run.args), "folder": flags.get_string("folder"), "limit": str(flags.get_int("limit"))}
     if flags.is_set("expires-within"):
-        query["expires_within"] = str(flags.get_int("expires-within") // durations.SECOND)
+        query["expires_within"] = str(durations.to_seconds(flags.get_int("expires-within")))
     if flags.get_bool("data"):
         query["data"] = "true"
     if flags.get_bool("invalid-names"):

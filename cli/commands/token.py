@@ -66,7 +66,7 @@ def renew(run: Invocation) -> int:
     """Run ``token renew``: renew the token or accessor in the argument, or else the caller's token. With
     ``-fail-if-not-fulfilled``, fail if less than ``-increment`` was granted.
     """
-    increment = run.flags.get_int("increment") // durations.SECOND
+    increment = durations.to_seconds(run.flags.get_int("increment"))
     accessor = run.flags.get_bool("accessor")
     if accessor and not run.args:
         raise CommandError("Not enough arguments with -accessor (expected 1, got 0)", 1)

@@ -16,6 +16,7 @@ from ...framework.clock import exact_rfc3339
 from ...framework.formats.jsontext import loads
 from ...framework.formats.protobuf import Timestamp
 from ...framework.storage import View
+from ...framework.wire import whole_seconds
 from . import authors, proto, v1
 from .authors import Author
 from .paths import is_secret
@@ -111,7 +112,7 @@ def _convert_config(stored: proto.Configuration) -> Config:
     """Convert the mount configuration from Vault's protobuf format."""
     return Config(
         cas_required=stored.cas_required,
-        delete_version_after=max(int(stored.delete_version_after.to_seconds()), -1),
+        delete_version_after=max(whole_seconds(stored.delete_version_after.to_seconds()), -1),
         max_versions=stored.max_versions,
         metadata_cas_required=stored.metadata_cas_required,
     )
@@ -125,7 +126,7 @@ def _convert_metadata(stored: proto.KeyMetadata, versions: dict[str, Version]) -
         current_metadata_version=stored.current_metadata_version,
         current_version=stored.current_version,
         custom_metadata=dict(stored.custom_metadata) or None,
-        delete_version_after=int(stored.delete_version_after.to_seconds()),
+        delete_version_after=whole_seconds(stored.delete_version_after.to_seconds()),
         max_versions=stored.max_versions,
         metadata_cas_required=stored.metadata_cas_required,
         oldest_version=stored.oldest_version,

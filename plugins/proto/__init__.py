@@ -30,4 +30,5 @@ def to_nanoseconds(seconds: float) -> int:
 
 
 def to_seconds(nanoseconds: int) -> int:
-    return nanoseconds // _NANOSECONDS_PER_SECOND
+    """Convert a duration from a message. A positive one never becomes 0, which means "default" or "unlimited"."""
+    return nanoseconds // _NANOSECONDS_PER_SECOND or int(nanoseconds > 0)

@@ -18,7 +18,7 @@ from ...framework.messages import NOTHING
 from ...framework.metrics import Counter, Timing
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, later_field, to_stored, tuples
-from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration
+from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration, whole_seconds
 from ...storage.prefix import PrefixView
 
 SYSTEM_TYPES = frozenset(
@@ -65,7 +65,7 @@ def _parse_ttl(raw: Any) -> int | None:
         return 0
     if seconds < 0:
         raise ValueError("cannot provide negative value")
-    return int(seconds)
+    return whole_seconds(seconds)
 
 
 _TTL = Wire("duration (sec)", {"type": "string"}, _parse_ttl, lambda: None)

@@ -11,7 +11,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework.params import specs_of
 from ...framework.storage import ReadView
-from ...framework.wire import INT, MAP, PAIRS, PATH_NAME, parse_bool, parse_duration
+from ...framework.wire import INT, MAP, PAIRS, PATH_NAME, parse_bool, parse_duration, whole_seconds
 from ...plugins import Kind
 from ..access.leases.revocations import Revocations
 from ..access.requests.handler_checks import authorize_as
@@ -217,8 +217,8 @@ class MountRoutes(RouteGroup):
         if mount is None:
             raise InvalidRequest(f'cannot fetch sysview for path "{point}"')
         config, server = mount.entry.config, self.config()
-        default = config.default_lease_ttl or int(server.default_lease_ttl)
-        maximum = config.max_lease_ttl or int(server.max_lease_ttl)
+        default = config.default_lease_ttl or whole_seconds(server.default_lease_ttl)
+        maximum = config.max_lease_ttl or whole_seconds(server.max_lease_ttl)
         data = mount.entry.wire_config()
         lockout = data.pop("user_lockout_config", {})
         data |= {"default_lease_ttl": default, "max_lease_ttl": maximum, "description": mount.entry.description}
@@ -294,7 +294,7 @@ class MountRoutes(RouteGroup):
                     f"backend max lease TTL of {maximum} would be less than backend default lease TTL of {default}"
                 )
             raise InvalidRequest("given default lease TTL greater than given max lease TTL")
-        if not tuning and not maximum and default > (system := int(self.config().max_lease_ttl)):
+        if not tuning and not maximum and default > (system := whole_seconds(self.config().max_lease_ttl)):
             raise InvalidRequest(f"given default lease TTL greater than system max lease TTL of {system}")
         return tuned
 
@@ -377,7 +377,7 @@ def _parse_lockout_config(raw: Mapping[str, Any]) -> dict[str, Any]:
     if unknown := sorted(raw.keys() - allowed):
         raise InvalidRequest(f"unknown user_lockout_config setting {unknown[0][:64]!r}; known: {sorted(allowed)}")
     try:
-        settings: dict[str, Any] = {name: int(parse_duration(raw[name])) for name in durations & raw.keys()}
+        settings: dict[str, Any] = {name: whole_seconds(parse_duration(raw[name])) for name in durations & raw.keys()}
         if "lockout_threshold" in raw:
             settings["lockout_threshold"] = INT.parse(raw["lockout_threshold"])
         if "lockout_disable" in raw:

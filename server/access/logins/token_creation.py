@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple, TypeAlias
 from ....framework import Field, Params, Response, update
 from ....framework.errors import InvalidRequest, PermissionDenied
 from ....framework.toolkit.limits import min_limit
-from ....framework.wire import PAIRS, STRINGS, parse_duration
+from ....framework.wire import PAIRS, STRINGS, parse_duration, whole_seconds
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..expiry.ttl import Lifetime, calculate_ttl
@@ -246,7 +246,7 @@ def _parse_seconds(p: CreateParams, name: str) -> int:
         raise InvalidRequest(f"error parsing {name}: {error}") from None
     if seconds < 0:
         raise InvalidRequest(f"{name} must be positive")
-    return int(seconds)
+    return whole_seconds(seconds)
 
 
 def _check_custom_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:

@@ -17,7 +17,7 @@ from typing import Final, TypeAlias
 from ....framework.errors import InvalidRequest
 from ....framework.formats import hcl
 from ....framework.formats.hcl import Block, HclError, Item
-from ....framework.wire import parse_duration, parse_moment
+from ....framework.wire import parse_duration, parse_moment, whole_seconds
 from .control import Factor, parse_control_groups
 from .templating import check_filter_path, check_template
 
@@ -300,7 +300,7 @@ def _parse_string(value: object) -> str:
 
 
 def _parse_seconds(value: object) -> float:
-    return float(int(value)) if isinstance(value, float) else parse_duration(value)
+    return float(whole_seconds(value)) if isinstance(value, float) else parse_duration(value)
 
 
 def _parse_int(value: object) -> int:

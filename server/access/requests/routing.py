@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ....framework.wire import whole_seconds
 from ...config import ServerConfig
 from ...mounts.layout import Namespace
 from ...mounts.mounts import MountInfo, Router
@@ -32,8 +33,8 @@ class RoutingTable:
         """Return the default and maximum lease TTL of a mount, in seconds."""
         mount = self._router.get(point)
         config = mount.entry.config if mount else None
-        maximum = (config.max_lease_ttl if config else 0) or int(self._config().max_lease_ttl)
-        default = (config.default_lease_ttl if config else 0) or int(self._config().default_lease_ttl)
+        maximum = (config.max_lease_ttl if config else 0) or whole_seconds(self._config().max_lease_ttl)
+        default = (config.default_lease_ttl if config else 0) or whole_seconds(self._config().default_lease_ttl)
         return min(default, maximum), maximum
 
     def acl_path(self, token: TokenEntry, path: str) -> str:

@@ -17,6 +17,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from ....framework.formats.protobuf import Message, field
 from ....framework.formats.web_tokens import WebToken
 from ....framework.storage import ReadView
+from ....framework.wire import whole_seconds
 from .entry import TokenEntry
 
 BATCH_PREFIX = "b."
@@ -121,7 +122,7 @@ def _to_entry(plain: bytes, namespace: str, hash_: Callable[[str], str]) -> Toke
         if not token.path.startswith(_OIDC):
             return None
         policies, meta, entity_id = (), {**meta, **token.internal_meta, "entity_id": entity_id}, ""
-    created, ttl = float(token.creation_time), token.ttl // _NANOSECONDS
+    created, ttl = float(token.creation_time), whole_seconds(token.ttl / _NANOSECONDS)
     return TokenEntry(
         namespace=namespace,
         path=token.path,
