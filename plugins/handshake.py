@@ -9,6 +9,7 @@ from __future__ import annotations
 import base64
 import binascii
 import datetime
+import logging
 import os
 import ssl
 from collections.abc import Mapping
@@ -37,6 +38,7 @@ _INHERITED_VARIABLES = (
     "PATH", "HOME", "USER", "LANG", "LC_ALL", "TZ", "SSL_CERT_FILE", "SSL_CERT_DIR", "NO_PROXY", "no_proxy",
 )  # fmt: skip
 _PROXY_VARIABLES = ("HTTP_PROXY", "HTTPS_PROXY", "http_proxy", "https_proxy")
+_log = logging.getLogger(__name__)
 TLS_SERVER_NAME = "localhost"  # go-plugin expects it in both certificates
 REBUILD_ADVICE = "Use a release for Vault 1.12 or later, or rebuild it with the current Vault SDK and API modules"
 
@@ -123,6 +125,9 @@ def plugin_environment(spec: PluginSpec, credentials: Credentials, socket_direct
     }
     variables["TMPDIR"] = socket_directory
     variables |= {name: value for name, _, value in (entry.partition("=") for entry in spec.environment)}
+    for name in _PROXY_VARIABLES:
+        if os.environ.get(name) and not {name.upper(), name.lower()} & variables.keys():
+            _log.warning("a plugin connects directly, because %s has a password: register it with that variable", name)
     cookie_name, cookie_value = _MAGIC_COOKIES[spec.kind]
     return variables | {
         cookie_name: cookie_value,

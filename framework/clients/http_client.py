@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from ..messages import NOTHING
 from ..records import record_class
 from ..tls.trust import client_context
-from .proxies import proxy_for_url
+from .proxies import supported_proxy
 from .retries import Retries
 
 if TYPE_CHECKING:
@@ -170,10 +170,8 @@ class HttpClient(BaseHttpClient):
                 )
                 # The requests of one user must not carry the cookies of another.
                 self._session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
-            proxy = proxy_for_url(url) if self._proxies else ""
-            if proxy.startswith("https:"):  # TLS to a proxy is not supported
-                proxy = ""
-            elif proxy and "@" not in proxy:
+            proxy = supported_proxy(url) if self._proxies else ""
+            if proxy and "@" not in proxy:
                 proxy = await asyncio.to_thread(_with_netrc_credentials, proxy)
             timeouts = aiohttp.ClientTimeout(
                 timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout

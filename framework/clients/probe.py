@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 from ..errors import Unavailable
 from ..tls.trust import client_context
 from .http_client import describe_error
-from .proxies import proxy_for_url
+from .proxies import supported_proxy
 
 
 async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:
@@ -18,7 +18,7 @@ async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:
     """
     parts = urlsplit(url)
     try:
-        if proxy_for_url(url):
+        if supported_proxy(url):
             return
         tls = await asyncio.to_thread(client_context, trusted, insecure=insecure) if parts.scheme == "https" else None
         _, writer = await asyncio.open_connection(parts.hostname, parts.port or (443 if tls else 80), ssl=tls)

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 import os
 from base64 import b64encode
+from contextlib import suppress
+from itertools import chain
 from urllib.parse import SplitResult, unquote, urlsplit
 
 from ..formats.cidr import address_in
@@ -20,7 +23,7 @@ def proxy_for_url(url: str, *, by_default: bool = True, like_go: bool = False) -
     """
 
     def getenv(name: str) -> str:
-        return (like_go and os.environ.get(name)) or os.environ.get(name.lower(), os.environ.get(name, ""))
+        return (os.environ.get(name) or os.environ.get(name.lower(), "")) if like_go else proxy_variable(name)
 
     if not by_default and os.environ.get("CAVEAU_PROXY_ALL") != "true":
         return ""
@@ -33,6 +36,27 @@ def proxy_for_url(url: str, *, by_default: bool = True, like_go: bool = False) -
     if host == "localhost" or any(_matches(entry, host, port) for entry in exclusions):
         return ""
     return proxy if "://" in proxy else f"http://{proxy}"
+
+
+def supported_proxy(url: str, *, by_default: bool = True) -> str:
+    """Like ``proxy_for_url``, but raises OSError unless the proxy speaks plain HTTP.
+
+    A direct connection would bypass a filter, and plain HTTP to another kind of proxy would expose its credentials.
+    """
+    if not (proxy := proxy_for_url(url, by_default=by_default)):
+        return ""
+    with suppress(ValueError):  # its message can contain a part of the password
+        parts = urlsplit(proxy)
+        if parts.scheme == "http" and parts.hostname and parts.port != 0:
+            return proxy
+    variable = f"{urlsplit(url).scheme.upper()}_PROXY"
+    raise OSError(errno.EPROTONOSUPPORT, f"the proxy in {variable} is not supported: use the form http://HOST:PORT")
+
+
+def proxy_variable(name: str) -> str:
+    """Return the value of a variable such as ``NO_PROXY``, spelled in lower case, or else in upper or mixed case."""
+    spellings = chain((name.lower(), name), (key for key in os.environ if key.upper() == name))
+    return next((os.environ[key] for key in spellings if key in os.environ), "")
 
 
 def proxy_headers(proxy: SplitResult) -> dict[str, str]:

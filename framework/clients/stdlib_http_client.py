@@ -33,7 +33,7 @@ from multidict import CIMultiDict
 from ..tls.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
 from .http_client import BaseHttpClient, Response, TransportError, describe_error
-from .proxies import proxy_for_url, proxy_headers
+from .proxies import proxy_headers, supported_proxy
 
 
 class StdlibHttpClient(BaseHttpClient):
@@ -91,7 +91,7 @@ class StdlibHttpClient(BaseHttpClient):
     def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
         """Send a request with an opener that has no handlers for redirects and error statuses."""
         # urllib's ``ProxyHandler`` would apply its own rules for ``NO_PROXY``.
-        if (proxy := urlsplit(proxy_for_url(request.full_url, by_default=self._proxies))).netloc:
+        if (proxy := urlsplit(supported_proxy(request.full_url, by_default=self._proxies))).netloc:
             if not request.has_header("Host"):  # urllib would send the address of the proxy through the tunnel
                 request.add_header("Host", request.host)
             request.set_proxy(proxy.netloc.rpartition("@")[2], proxy.scheme)

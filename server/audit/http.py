@@ -15,7 +15,7 @@ from typing import Any, Final, Self
 import orjson
 
 from ...framework.backoff import Backoff
-from ...framework.clients.proxies import proxy_for_url, proxy_headers
+from ...framework.clients.proxies import proxy_headers, supported_proxy
 from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.tls.trust import client_context, read_certificates
@@ -125,7 +125,7 @@ class HttpDevice:
 
     def _post(self, body: bytes) -> tuple[int, str, bytes]:
         """Post ``body`` and return the response's status, its Retry-After header, and its body."""
-        proxy = urllib.parse.urlsplit(proxy_for_url(self._uri.geturl(), by_default=False))
+        proxy = urllib.parse.urlsplit(supported_proxy(self._uri.geturl(), by_default=False))
         connection, headers = self._connection or self._connect(proxy), dict(self._headers)
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
         if proxy.hostname and self._context is None:  # plain HTTP is sent to the proxy, without a tunnel

@@ -17,7 +17,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import orjson
 
 from ...framework import Field, Params
-from ...framework.clients.proxies import proxy_for_url
+from ...framework.clients.proxies import proxy_for_url, proxy_variable
 from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.formats.jsontext import parse_object
@@ -67,7 +67,7 @@ class DevIssuer:
         """Create an issuer with a new key. ``url`` is its base URL, and ``ca_pem`` is the CA of ``-dev-tls``."""
         # CI machines often set HTTP_PROXY, and a proxy cannot reach this server, even on an address such as 0.0.0.0.
         if proxy_for_url(url):
-            exempt_hosts = os.environ.get("no_proxy") or os.environ.get("NO_PROXY", "")
+            exempt_hosts = proxy_variable("NO_PROXY")
             os.environ["no_proxy"] = f"{exempt_hosts},{urlsplit(url).hostname}".lstrip(",")
         return cls(url, ca_pem, clock, await asyncio.to_thread(signing.generate, _ALGORITHM))
 

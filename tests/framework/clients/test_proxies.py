@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.clients.http_client import HttpClient
+from caveau.framework.clients.http_client import HttpClient, TransportError
 from caveau.framework.clients.proxies import proxy_for_url
 from caveau.framework.clients.stdlib_http_client import StdlibHttpClient
 from caveau.server.audit.http import HttpDevice
@@ -49,6 +49,8 @@ async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch
     ("variables", "for_server", "for_cli"),
     [
         ({"HTTP_PROXY": "upper", "http_proxy": "lower"}, "http://lower", "http://upper"),
+        ({"Http_Proxy": "mixed"}, "http://mixed", ""),
+        ({"HTTP_PROXY": "upper", "No_Proxy": "home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "http_proxy": ""}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": "other.test", "no_proxy": "home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": ".home.test"}, "", "http://upper"),
@@ -56,7 +58,7 @@ async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch
     ],
 )
 def test_the_server_reads_the_variables_like_curl_and_the_cli_like_vault(monkeypatch, variables, for_server, for_cli):
-    for name in ("http_proxy", "no_proxy", "NO_PROXY"):
+    for name in ("http_proxy", "HTTP_PROXY", "no_proxy", "NO_PROXY"):
         monkeypatch.delenv(name, raising=False)
     for name, value in variables.items():
         monkeypatch.setenv(name, value)
@@ -72,3 +74,23 @@ async def test_the_credentials_for_a_proxy_can_be_in_netrc(service, monkeypatch,
     await client.request("GET", "http://remote.test/a")
     await client.close()
     assert seen == [("http://remote.test/a", "Basic YW5uOnMzY3JldA==")]
+
+
+@pytest.mark.parametrize("proxy", ["https://127.0.0.1:{}", "socks5://127.0.0.1:{}", "http://", "http://ann:s3cret/@"])
+async def test_nothing_is_sent_if_the_proxy_is_not_supported(service, monkeypatch, proxy):
+    port, seen = service
+    monkeypatch.setenv("http_proxy", proxy.format(port))
+    monkeypatch.setenv("no_proxy", "")
+    monkeypatch.setenv("CAVEAU_PROXY_ALL", "true")
+    monkeypatch.setattr("caveau.server.audit.http._DELIVERY_TIMEOUT_SECONDS", 0.0)
+    url, message = f"http://0.0.0.0:{port}/a", "the proxy in HTTP_PROXY is not supported"
+    for client in (HttpClient(), StdlibHttpClient()):
+        with pytest.raises(TransportError, match=message):
+            await client.request("GET", url)
+        await client.request("GET", f"http://127.0.0.1:{port}/exempt")
+        await client.close()
+    device = HttpDevice.from_options(Options({"uri": url}))
+    with pytest.raises(OSError, match=message):
+        await asyncio.to_thread(device.write, [b"{}\n"])
+    device.close()
+    assert seen == [("/exempt", None)] * 2
