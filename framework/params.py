@@ -19,6 +19,7 @@ import functools
 import inspect
 import typing
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 
@@ -209,6 +210,20 @@ class Params:
         if not spec.wire.splits or "," not in value:
             return value
         return [text for item in value.split(",") if (text := item.strip())]
+
+    @classmethod
+    def scalar_values(cls, name: str, value: Any) -> set[Any]:
+        """Return the numbers, durations or booleans that ``value`` means for a parameter, however it spells them.
+
+        The result is empty for an invalid value, and for other types: as text, ``1.10`` differs from ``1.1``.
+        """
+        if (spec := cls._specs_by_key.get(name)) is not None:
+            schema = spec.wire.schema.get("items", spec.wire.schema)
+            if schema.get("type") in ("integer", "number", "boolean") or schema.get("format") == "duration":
+                with suppress(TypeError, ValueError, OverflowError):
+                    parsed = spec.wire.parse(value)
+                    return set(parsed) if isinstance(parsed, list | tuple) else {parsed}
+        return set()
 
     @classmethod
     def load(cls, body: Mapping[str, Any], captures: Mapping[str, str]) -> tuple[Self, list[str]]:

@@ -205,7 +205,8 @@ class ACL:
                     merged, decision = similar, self._evaluate(similar, op, path, data, wrap_ttl)
         if merged is not None and decision.allowed and decision.conditional and data:
             normalized = _normalize_parameters(merged.rule, data, route.params)
-            if normalized != data and (reason := merged.denial_reason(op, normalized, wrap_ttl)):
+            is_checked = normalized == data and not merged.rule.denied
+            if not is_checked and (reason := merged.denial_reason(op, normalized, wrap_ttl, route.params)):
                 decision = replace(decision, allowed=False, reason=reason)
         return _apply_route_settings(decision, route)
 

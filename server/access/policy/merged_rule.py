@@ -8,6 +8,7 @@ from functools import cached_property
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
+from ....framework.params import Params
 from ....framework.toolkit.limits import min_limit
 from ....framework.wire import INT, parse_bool
 from .control import Control
@@ -101,22 +102,24 @@ class MergedRule:
             by_policy.setdefault(policy, set()).update(rule.capabilities)
         return by_policy
 
-    def denial_reason(self, operation: str, data: Mapping[str, Any], wrap_ttl: float | None) -> str:
+    def denial_reason(
+        self, operation: str, data: Mapping[str, Any], wrap_ttl: float | None, params: type[Params] | None = None
+    ) -> str:
         """Return why a granted operation is denied because of its parameters or wrapping, or an empty string.
 
-        The reason never contains values from ``data``.
+        The reason never contains values from ``data``. ``params`` declares their types.
         """
         if self.rule.max_wrapping_ttl and (wrap_ttl is None or wrap_ttl > self.rule.max_wrapping_ttl):
             return "the response must be wrapped, for no longer than the rule's max_wrapping_ttl"
         if self.rule.min_wrapping_ttl and (wrap_ttl is None or wrap_ttl < self.rule.min_wrapping_ttl):
             return "the response must be wrapped, for no less than the rule's min_wrapping_ttl"
         if operation in _WITH_PARAMETERS:
-            return self._check_parameters(data)
+            return self._check_parameters(data, params)
         if self.rule.pagination_limit and operation == "list":
             return self._check_limit(data.get("limit"))
         return ""
 
-    def _check_parameters(self, data: Mapping[str, Any]) -> str:
+    def _check_parameters(self, data: Mapping[str, Any], params: type[Params] | None) -> str:
         """Check ``data`` against the required, denied and allowed parameters. Return the violation, or an empty
         string.
         """
@@ -129,7 +132,7 @@ class MergedRule:
             return "every parameter is denied"
         for name, value in data.items():
             values = self.rule.denied.get(name.lower())
-            if values is not None and _is_denied(value, values):
+            if values is not None and (_is_denied(value, values) or _means_any(params, name, value, values)):
                 return f"parameter {name.lower()} is denied"
         if not self.rule.allowed or self.rule.allowed.keys() == {"*"}:
             return ""
@@ -220,6 +223,15 @@ def _is_denied(value: object, patterns: tuple[Pattern, ...]) -> bool:
     return not patterns or any(
         _matches_loosely(item, pattern) for item in (value, *_items(value)) for pattern in patterns
     )
+
+
+def _means_any(params: type[Params] | None, name: str, value: object, patterns: tuple[Pattern, ...]) -> bool:
+    """Return whether the engine reads a value as it would read a pattern, such as ``01`` and ``1`` for an integer."""
+    if params is None:
+        return False
+    parsed = params.scalar_values(name, value)
+    denied = (params.scalar_values(name, pattern) for pattern in patterns if pattern != "")
+    return any(values and values <= parsed for values in denied)
 
 
 def _matches_loosely(value: Any, pattern: Any) -> bool:

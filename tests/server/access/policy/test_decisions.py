@@ -5,6 +5,7 @@ from typing import Annotated
 
 import pytest
 from caveau.framework import Field, Params
+from caveau.framework.wire import COMMA_INTS, SECONDS
 from caveau.server.access.policy import ACL, parse_policy
 from caveau.server.access.policy.control import Control
 from caveau.server.access.policy.merged_rule import Decision
@@ -382,3 +383,29 @@ def test_a_rule_overrides_a_less_specific_one_but_not_itself():
 def test_a_decision_says_whether_only_a_template_allows_it():
     compiled = acl(rule("a/{{identity.entity.id}}", "read update"), rule("a/e", "read"))
     assert [compiled.allow(op, "a/e").templated for op in ("read", "update")] == [False, True]
+
+
+class Typed(Params):
+    number: Annotated[int, Field("A number.")] = 0
+    numbers: Annotated[tuple[int, ...], Field("Numbers.", COMMA_INTS)] = ()
+    ttl: Annotated[int, Field("A duration.", SECONDS)] = 0
+    switch: Annotated[bool, Field("A boolean.")] = False
+    text: Annotated[str, Field("Text.")] = ""
+
+
+@pytest.mark.parametrize(
+    ("name", "pattern", "denied", "allowed"),
+    [
+        ("number", "1", ["01", "1.0", 1.0, "+1", "0x1", "1e0"], ["10", "one", None, {}]),
+        ("numbers", '"1"', ["2,01", [2, 1.0]], ["02,3", []]),
+        ("ttl", '"1h"', [3600, "60m", "3600.5s"], ["61m"]),
+        ("switch", '"true"', ["t", "1", 2], ["f", 0]),
+        ("text", '"1.1"', ["1.1"], ["1.10"]),
+    ],
+)
+def test_a_denied_value_is_denied_in_every_spelling_of_its_type(name, pattern, denied, allowed):
+    compiled = acl(rule("a", "update", f"denied_parameters = {{ {name} = [{pattern}] }}"))
+    typed = route()
+    typed.params = Typed
+    decisions = [compiled.decide("update", "a", typed, data={name: value}).allowed for value in denied + allowed]
+    assert decisions == len(denied) * [False] + len(allowed) * [True]
