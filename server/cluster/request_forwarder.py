@@ -192,7 +192,7 @@ class RequestForwarder:
         connection: _Connection,
         raw_request: bytes,
         request_stream: AsyncIterator[bytes] | None,
-        reserve: Callable[[int], Awaitable[None] | None],
+        reserve: Callable[[int, CIMultiDict[str], int], Awaitable[None] | None],
         *,
         expect_body: bool,
     ) -> Response:
@@ -217,7 +217,7 @@ class RequestForwarder:
                 await anext(chunks := self._read_chunks(connection))
                 return Response(status=status, stream=chunks, headers=_end_to_end_headers(headers))
             length = int(headers.get("content-length", 0))
-            if headers.popone(response_memory.REPEATABLE, "") and (waiting := reserve(length)) is not None:
+            if (waiting := reserve(status, headers, length)) is not None:
                 transport = cast("asyncio.Transport", writer.transport)
                 transport.pause_reading()  # the body stays on the active node meanwhile
                 await waiting
@@ -310,7 +310,14 @@ class RequestForwarder:
         self.reset(graceful=False)
 
 
-def _reserve(request: HttpRequest, logical_request: LogicalRequest, size: int) -> Awaitable[None] | None:
+def _reserve(
+    request: HttpRequest, logical_request: LogicalRequest, status: int, headers: CIMultiDict[str], size: int
+) -> Awaitable[None] | None:
+    """Apply and remove the active node's headers about memory, and reserve it if the response can wait."""
+    is_anonymous = headers.popone(response_memory.ANONYMOUS, "") or status >= 400  # errors never have the header
+    logical_request.outcome.authorized = bool(logical_request.token) and not is_anonymous
+    if not headers.popone(response_memory.REPEATABLE, ""):
+        return None
     owner = response_memory.presumed_owner(logical_request)
     return response_memory.reserve(request, owner, logical_request.remote_address, size)
 

@@ -13,6 +13,8 @@ from .response import PIECE_BYTES, BudgetedResponse, HttpResponse
 
 REPEATABLE = "X-Caveau-Repeatable"
 """The header that tells a forwarding node that the client can request a large response again, so it may wait."""
+ANONYMOUS = "X-Caveau-Anonymous"
+"""The header that tells a forwarding node that no token has authorized a large response."""
 
 
 def reserve(request: HttpRequest, owner: str, address: str, size: int) -> Awaitable[None] | None:
@@ -25,8 +27,8 @@ def reserve(request: HttpRequest, owner: str, address: str, size: int) -> Awaita
 
 
 def presumed_owner(request: LogicalRequest) -> str:
-    """Return the owner of a response whose token is not known here, or an empty string if it has none."""
-    return f"at {request.remote_address}" if request.token else ""
+    """Return the owner of a response whose token is not known here, or an empty string if none has authorized it."""
+    return f"at {request.remote_address}" if request.is_authorized else ""
 
 
 async def hold(request: HttpRequest, logical_request: LogicalRequest, response: HttpResponse) -> HttpResponse:
@@ -50,8 +52,11 @@ async def hold(request: HttpRequest, logical_request: LogicalRequest, response: 
         budget.add_piece(held, body[start : start + PIECE_BYTES])
         if share is not None:  # without a reservation, any number of requests could hold their bodies meanwhile
             await yielder.maybe_yield()
-    if is_repeatable and request.protocol.listener.forwarded:
-        response.headers[REPEATABLE] = "true"
+    if request.protocol.listener.forwarded:
+        if is_repeatable:
+            response.headers[REPEATABLE] = "true"
+        if not logical_request.is_authorized:
+            response.headers[ANONYMOUS] = "true"
     budgeted = BudgetedResponse(response.status, held, response.headers)
     await memory.expect_large_blocks()
     return budgeted

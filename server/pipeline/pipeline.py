@@ -306,6 +306,7 @@ class Pipeline:
         policies_loaded_at = perf_counter()
         parsed = await _check_existence(req, call) if route.exists else None
         decision = authorize(req, route)
+        call.request.outcome.authorized = True
         if self.clients.enabled:
             self.clients.count_token(req.token, local_only=route.node == "this")
         self._check_token_timing.observe(perf_counter() - started_at)

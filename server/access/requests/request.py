@@ -83,6 +83,7 @@ class Outcome:
     response_headers: Mapping[str, str] | None = None  # for the response or error
     timed_as_login: bool = False  # selects the metric for its duration
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
+    authorized: bool = False  # whether its token's policies have allowed it, here or on the active node
     exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests
     uses_revocation_quota: bool = False  # it exceeds a rate limit, and was admitted because it may remove access
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
@@ -123,6 +124,10 @@ class LogicalRequest:
     original_path: str = ""  # as the client spelled it, if that is not canonical
     connection: ClientConnection | None = None  # if the request arrived over HTTP
     from_config: bool = False  # whether it is a request of an ``initialize`` block
+
+    @property
+    def is_authorized(self) -> bool:
+        return self.outcome.authorized
 
     @property
     def requested_path(self) -> str:

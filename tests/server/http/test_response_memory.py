@@ -236,3 +236,22 @@ async def test_a_public_read_waits_as_anonymous_whatever_its_token(readers, monk
     waiting = await readers.start("pki/crl", token, waits=True)
     await read(first)
     assert (await read(waiting)).status == 200
+
+
+@pytest.mark.parametrize("is_valid", [False, True])
+async def test_the_response_of_a_public_path_is_anonymous_on_every_node(monkeypatch, is_valid):
+    budgets, hold = [], body_budget.BodyBudget.hold
+
+    def record(budget, *arguments, **options):
+        budgets.append(budget)
+        return hold(budget, *arguments, **options)
+
+    async with forwarding() as (active, readers):
+        await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
+        await active.ask("POST", "auth/userpass/users/ann", {"password": "a"})
+        monkeypatch.setattr(body_budget.BodyBudget, "hold", record)
+        body = {"password": "a", "x" * 100_000: 1}  # a warning repeats the unknown name
+        token = readers.server.root if is_valid else "invalid"
+        response = await readers.http.request("POST", "/v1/auth/userpass/login/ann", body, token=token)
+        assert (response.status, "x-caveau-anonymous" in response.headers) == (200, False)
+        assert budgets == [node.core.bodies.for_body(0, authenticated=False) for node in (active, readers.server)]
