@@ -57,4 +57,20 @@ class Destination:
         backup = self._path.with_name(f"{self._path.name}.bak")
         with contextlib.suppress(FileNotFoundError):
             backup.unlink()
-        os.link(self._path, backup)
+        if os.link in os.supports_follow_symlinks:  # the target of a link must stay in its own directory
+            os.link(self._path, backup, follow_symlinks=False)
+        else:
+            os.link(self._path, backup)
+
+
+def read_regular_file(path: Path) -> bytes:
+    """Read a destination in order to copy it. Raises OSError, or ValueError if it is not a regular file.
+
+    A user who can write to its directory could link it to a file that only the agent may read.
+    """
+    entry = path.lstat()
+    if stat.S_ISREG(entry.st_mode):
+        with path.open("rb") as file:
+            if os.path.samestat(entry, os.fstat(file.fileno())):  # it was not replaced meanwhile
+                return file.read()
+    raise ValueError(f"{path} must be a regular file, and not a symbolic link")

@@ -18,7 +18,7 @@ from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
 from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificate
 from .config import MODE, FileTemplateConfig, TemplatesConfig
-from .files import Destination
+from .files import Destination, read_regular_file
 from .held_secret import HeldSecret, SecretNotFound, read_secret
 from .lifetimes import (
     TOKEN_REPLACED,
@@ -300,7 +300,7 @@ def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> 
     try:
         text = content + ("\n" if "newline" in flags else "")
         if "append" in flags and exists(Path(path)):
-            text = Path(path).read_bytes().decode(errors="surrogateescape") + text
+            text = read_regular_file(Path(path)).decode(errors="surrogateescape") + text
         config = FileTemplateConfig(
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)
         )
