@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import json
 import posixpath
 import re
-from contextlib import suppress
 from typing import Final
 from urllib.parse import unquote
 
 from ...server.config import ListenerConfig
-from ...server.http.response import HttpResponse, build_error_response, redacted_fields
+from ...server.http.response import HttpResponse, build_error_response, redact_json, redacted_fields
 
 # Metrics and status can also be requested in a namespace, which is a prefix of the path.
 _DISABLED_PATHS: Final = {
@@ -19,7 +17,7 @@ _DISABLED_PATHS: Final = {
     "disable_unauthed_rekey_endpoints": re.compile(r"/v1/(root/)?sys/rekey(-recovery-key)?/(init|update|verify)"),
     "disable_unauthed_generate_root_endpoints": re.compile(r"/v1/(root/)?sys/generate-root(/attempt|/update)?"),
 }
-_STATUS_PATHS: Final = re.compile(r"/v1/(.+/)?sys/(health|seal-status|leader|unseal)")
+_STATUS_PATHS: Final = re.compile(r"/v1/(.+/)?sys/(health|seal-status|leader|unseal|internal/ui/address)")
 
 
 def _canonical(path: str) -> str:
@@ -67,6 +65,5 @@ def redact(listener: ListenerConfig, path: str, body: bytes) -> bytes:
     """Return the body of a response without the values that the listener's ``redact_*`` settings hide."""
     hidden = redacted_fields(listener)
     if hidden and _STATUS_PATHS.fullmatch(_canonical(path)):
-        with suppress(ValueError, AttributeError):  # it is not a JSON object
-            return json.dumps({key: "" if key in hidden else value for key, value in json.loads(body).items()}).encode()
+        return redact_json(body, hidden)
     return body

@@ -185,7 +185,7 @@ class ListenerConfig:
     )
     """Additional response headers, keyed by `default`, a status class such as `2xx`, or a status code such as `404`."""
     redact_addresses: bool = directive(FLAG, False)
-    """If true, addresses are omitted from `sys/leader`."""
+    """If true, addresses are omitted from `sys/leader`, and `api_addr` from `sys/internal/ui/address`."""
     redact_cluster_name: bool = directive(FLAG, False)
     """If true, the cluster name is omitted from `sys/health` and `sys/seal-status`."""
     redact_version: bool = directive(FLAG, False)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from email.utils import formatdate
@@ -53,7 +54,7 @@ PIECE_BYTES = 64 << 10
 _STREAM_WRITE_TIMEOUT_SECONDS = 10.0  # how long a stream waits for its client to read
 _BODILESS_STATUSES = frozenset({204, 304})
 _REDACTED_FIELDS = {
-    "redact_addresses": ("leader_address", "leader_cluster_address"),
+    "redact_addresses": ("leader_address", "leader_cluster_address", "api_addr"),
     "redact_cluster_name": ("cluster_name",),
     "redact_version": ("version", "caveau_version", "build_date"),
 }
@@ -249,3 +250,15 @@ def _merge_headers(head: str, headers: Mapping[str, str]) -> str:
 def redacted_fields(listener: ListenerConfig) -> frozenset[str]:
     """Return the fields of status responses whose values the listener hides."""
     return frozenset(key for setting, keys in _REDACTED_FIELDS.items() if getattr(listener, setting) for key in keys)
+
+
+def redact_json(body: bytes, hidden: frozenset[str]) -> bytes:
+    """Return a serialized status response with empty values for the fields in ``hidden``, at any depth."""
+
+    def redact(fields: dict[str, object]) -> dict[str, object]:
+        return {key: "" if key in hidden else value for key, value in fields.items()}
+
+    try:
+        return json.dumps(json.loads(body, object_hook=redact)).encode()
+    except ValueError:
+        return body

@@ -51,7 +51,10 @@ class AddressRoutes(RouteGroup):
         If other devices cannot use it, the response also has this node's api_addr.
         """
         url = self.setting.value.url
-        return {"address": url} | ({} if url and not is_loopback(url) else {"api_addr": self.api_addr()})
+        # A listener could not apply redact_addresses to a wrapped response.
+        if (url and not is_loopback(url)) or req.logical_request.wrap_ttl:
+            return {"address": url}
+        return {"address": url, "api_addr": self.api_addr()}
 
     @read("config/address", sudo=True, node="any")
     async def read_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:

@@ -331,6 +331,11 @@ def test_a_listener_enforces_the_settings_that_hide_or_limit_the_api(caveau: Ser
         assert send_request(address, "/v1/sys/tools/hash", "POST", body, X_Vault_Token=caveau.token)[0] == 200
 
 
+def test_a_listener_hides_api_addr(caveau: Server, home: Home) -> None:
+    with proxy(caveau, home, token="", listener="redact_addresses = true") as address:
+        assert send_request(address, "/v1/sys/internal/ui/address")[2]["data"]["api_addr"] == ""
+
+
 def test_a_fragment_does_not_bypass_the_settings_of_a_listener(caveau: Server, home: Home) -> None:
     settings = "redact_version = true\ndisable_unauthed_generate_root_endpoints = true"
     with proxy(caveau, home, token="", listener=settings) as address:

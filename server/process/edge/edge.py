@@ -37,7 +37,7 @@ from ...http import response_memory
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
-from ...http.response import HttpResponse, build_error_response, redacted_fields
+from ...http.response import HttpResponse, build_error_response, redact_json, redacted_fields
 from .bodies import BodyReader, BodyRejected
 from .cross_origin import check_origin
 from .parsing import OPERATIONS, form_as_query, parse_api_path, parse_form, parse_query, pop_read_operation
@@ -120,8 +120,8 @@ class Edge:
             else:
                 logical_request = await self._build_request_with_body(request, target, options, request_id)
             response = await self._dispatch(request, logical_request)
-            if self._redacted and isinstance(response.data, Mapping) and self._is_status_request(logical_request):
-                response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
+            if self._redacted and self._is_status_request(logical_request):
+                self._redact(response)
             http_response = render(response, request_id, request)
             if len(http_response.body) > SMALL_RESPONSE_BYTES and request.protocol.transport is not None:
                 del response  # its data is as large as the body
@@ -211,7 +211,16 @@ class Edge:
 
     def _is_status_request(self, request: LogicalRequest) -> bool:
         """Return whether the request reads one of the public status endpoints, which every namespace has."""
-        return request.op == "read" and self._core.sealed_api.is_public(self._core.normalized_path(request))
+        if request.op != "read":
+            return False
+        path = self._core.normalized_path(request)
+        return path == "sys/internal/ui/address" or self._core.sealed_api.is_public(path)
+
+    def _redact(self, response: Response) -> None:
+        if isinstance(response.data, Mapping):
+            response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
+        else:  # another node or process has rendered it
+            response.body = response.body and redact_json(response.body, self._redacted)
 
     async def _resolve_target(self, request: HttpRequest) -> Target | HttpResponse:
         """Parse the request line into an operation, a path and query parameters, and apply the listener's restrictions.

@@ -618,6 +618,21 @@ async def test_a_listener_hides_addresses_below_the_path_of_a_namespace_too(two)
         assert (await http.request("GET", "/v1/team/sys/seal-status")).json["version"] == ""
 
 
+@pytest.mark.parametrize("standby_reads", [True, False])
+async def test_a_listener_hides_api_addr_but_not_the_public_address(two, standby_reads):
+    active, standby = two.nodes
+    path, public = "sys/internal/ui/address", {"address": "http://localhost:8200"}
+    await active.ask("POST", "sys/namespaces/team", {})
+    await active.ask("POST", "sys/config/address", public)
+    assert (await active.ask("GET", path)).json["data"]["api_addr"]
+    standby.core.role.standby_reads = standby_reads
+    async with serving(standby, redact_addresses=True) as http:
+        for prefix in ("", "team/"):
+            assert (await http.request("GET", f"/v1/{prefix}{path}")).json["data"] == public | {"api_addr": ""}
+        token = (await http.request("GET", f"/v1/{path}", x_vault_wrap_ttl="60")).json["wrap_info"]["token"]
+        assert (await http.request("POST", "/v1/sys/wrapping/unwrap", token=token)).json["data"] == public
+
+
 async def add_unknown_fields(active, key: str, **fields) -> None:
     """Store a record with ``fields`` that these nodes do not know."""
 
