@@ -30,6 +30,7 @@ class Flag(NamedTuple):
     aliases: tuple[str, ...] = ()
     placeholder: str = ""
     hidden: bool = False  # not on the help page, because it has no effect
+    sensitive: bool = False  # a switch to which users may pass a secret by mistake, which an error must not repeat
 
     @property
     def display_type(self) -> str:
@@ -157,6 +158,8 @@ def parse(declared: tuple[Flag, ...], argv: list[str], *, mixed: bool = False) -
         try:
             parsed[flag.name] = flag.parse(text, parsed.get(flag.name)) if text or not is_numeric else 0
         except ValueError as e:
+            if flag.sensitive:
+                raise UsageError(f"invalid boolean value for -{name}: use the flag without a value") from None
             if is_boolean:
                 raise UsageError(f'invalid boolean value "{text}" for -{name}: {e}') from e
             raise UsageError(f'invalid value "{text}" for flag -{name}: {e}') from e

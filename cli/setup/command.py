@@ -64,12 +64,14 @@ _FLAGS = (
         "bool",
         "Reset the admin user's password. This flag also removes the admin user's MFA enrollment and "
         "revokes that user's tokens. Use this flag if nobody can log in.",
+        sensitive=True,
     ),
     Flag(
         "notify",
         "bool",
         "Prompt for an Apprise URL, such as one for ntfy or e-mail, send a test message, and report the server's "
         "problems there from now on. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
+        sensitive=True,
     ),
     Flag("port", "int", "Port on which the server listens. The default is 8200.", default=8200),
     Flag("private-ca", "bool", "Return to a certificate from the server's own CA, after -proxy or -tls-cert-file."),
@@ -358,7 +360,10 @@ def _start(
                         tasks += _store_address(site, private, change, is_restored=bool(snapshot))
                 local_server.wait_until_ready(service)
             host = (urlsplit(local_server.address).hostname or "") if local_server.fetch_address() else ""
-            tasks += _save_ca_certificate(site, local_server, service, host)
+            if service is not private and local_server.local.startswith("http:"):
+                own_ca.update_without_tls(site, local_server, service, private)
+            else:
+                tasks += _save_ca_certificate(site, local_server, service, host)
             if snapshot or is_new_machine:
                 _remove_forbidden_names(site, local_server, service)
         finally:

@@ -70,12 +70,15 @@ class AdminClient(LocalServer):
     def reset_mfa(self) -> list[str]:
         """Enable the administrator, remove their TOTP keys and revoke their sessions. Returns the URLs of new keys, if
         a login enforcement requires them."""
-        entity = self._look_up_entity(self._accessor())
-        if not entity:  # admin has never logged in
-            return []
-        if entity["data"]["disabled"]:
-            self._client.write(f"identity/entity/id/{entity['data']['id']}", {"disabled": False})
-        reset = self._request("POST", f"identity/entity/id/{entity['data']['id']}/lost-phone", {})
+        accessor = self._accessor()
+        if entity := self._look_up_entity(accessor):
+            entity_id = entity["data"]["id"]
+            if entity["data"]["disabled"]:
+                self._client.write(f"identity/entity/id/{entity_id}", {"disabled": False})
+        else:  # A new alias leads the revocation to the sessions of one that was deleted or renamed.
+            alias = {"name": "admin", "mount_accessor": accessor}
+            entity_id = self._request("POST", "identity/entity-alias", alias)["canonical_id"]
+        reset = self._request("POST", f"identity/entity/id/{entity_id}/lost-phone", {})
         return [key["url"] for key in reset["new_keys"]]
 
     def link_to_damaged_entity(self) -> str:

@@ -1,8 +1,32 @@
-"""Facts about the server's private CA, from the certificate that the setup has saved."""
+"""The certificate of the server's private CA, which the setup saves for clients."""
 
 from __future__ import annotations
 
-from .site import Site, load_config
+from ...framework.host.files import write_private
+from ...framework.host.paths import exists
+from .. import terminal
+from .local_server import LocalServer
+from .private_server import PrivateServer
+from .service import Service
+from .site import Site, is_port_in_use, load_config
+
+
+def update_without_tls(site: Site, local_server: LocalServer, service: Service, private: PrivateServer) -> None:
+    """Update the saved certificate of a server behind a proxy. Raises CommandError and OSError.
+
+    Any local user may have taken the port, so its response only tells whether to read the certificate over the private
+    socket, which needs a restart.
+    """
+    if exists(site.ca_file) and local_server.fetch_ca_certificate() in (None, site.ca_file.read_bytes()):
+        return
+    with private.replacing(service):
+        if is_port_in_use(site.port):
+            terminal.warn(f"To update {site.ca_file}, stop the process on port {site.port}, and run this again.")
+            return
+        private.restart()
+        if (certificate := private.admin.fetch_ca_certificate()) is not None or not exists(site.ca_file):
+            write_private(site.ca_file, certificate or b"", 0o644)
+    local_server.wait_until_ready(service)
 
 
 def fingerprint(site: Site) -> str:

@@ -67,8 +67,6 @@ def restore_login(site: Site, server: PrivateServer, password: str) -> list[str]
             "because its refresh tokens and its logins with other auth methods then work again."
         )
     server.admin.set_password(password)
-    if alias_key:
-        server.admin.check_login(password)  # creates the entity, which may then need a TOTP key
     totp_urls = server.admin.reset_mfa()
     server.admin.check_login(password)
     return totp_urls

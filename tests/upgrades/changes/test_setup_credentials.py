@@ -1,12 +1,14 @@
 """``caveau setup`` sends no credential to the server's TCP port, which any local user can take during a restart."""
 
 import json
+import subprocess
 from pathlib import Path
 
 import pytest
 from caveau.tests.cli.setup.test_recovery import Home
 from caveau.tests.support.peers import CAVEAU
-from caveau.tests.support.released import V0_4
+from caveau.tests.support.released import V0_4, V0_5
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 
@@ -43,3 +45,23 @@ def test_an_installation_with_long_directory_names_gets_a_new_password(release, 
     assert (result.returncode, config.read_text()) == (0, before), result.stderr
     with home.serving():
         assert home.log_in().returncode == 0
+
+
+@compared_with(V0_5)
+def test_the_ca_certificate_comes_only_from_the_server_behind_a_proxy(release, tmp_path):
+    home, ca_file = Home(tmp_path, release.command), tmp_path / ".config/caveau/ca.pem"
+    assert home.setup("-proxy=https://localhost").returncode == 0
+    certificate = ca_file.read_text()
+    ca_file.write_text("outdated")
+    assert (home.setup().returncode, ca_file.read_text()) == (0, certificate)
+    home.environment |= {"VAULT_ADDR": f"http://127.0.0.1:{home.port}", "VAULT_TOKEN": "root"}
+    flags = "-dev", "-dev-root-token-id=root", f"-dev-listen-address=127.0.0.1:{home.port}"
+    with subprocess.Popen([*release.command, "server", *flags], env=home.environment) as other:
+        try:
+            until(lambda: home.caveau("secrets", "enable", "pki").returncode == 0)
+            assert home.caveau("write", "pki/root/generate/internal", "common_name=Other").returncode == 0
+            assert home.setup().returncode == 0
+        finally:
+            other.terminate()
+    with release.fixed():
+        assert ca_file.read_text() == certificate
