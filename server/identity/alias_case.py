@@ -50,9 +50,19 @@ async def _check_name(
         "the name %a of a login at %s differs only in case from the alias of %s %s, which it %s (case_sensitive_alias)",
         name[:_MAX_LOGGED_LENGTH], mount.point, directory.kind, record.id, "matches" if matches else "does not match",
     )  # fmt: skip
-    if matches and mount.config.case_sensitive_alias == NOT_CHOSEN:
+    if matches:
+        require_same_spelling(mount, directory, record, name, "a name in this login")
+    return matches
+
+
+def require_same_spelling(
+    mount: MountEntry | None, directory: Directory[T], record: T | None, name: str, subject: str = "this name"
+) -> None:
+    """Raise InvalidRequest if ``name`` has found ``record`` only by ignoring case, and nobody has chosen that."""
+    if mount is None or record is None:
+        return
+    if mount.config.case_sensitive_alias == NOT_CHOSEN and name not in alias_names(record, mount.accessor):
         raise InvalidRequest(
-            f"a name in this login differs only in case from an existing {directory.kind} alias. An administrator must "
+            f"{subject} differs only in case from an existing {directory.kind} alias. An administrator must "
             f"tune case_sensitive_alias of {mount.point}: false if both names mean the same, and true if they do not"
         )
-    return matches

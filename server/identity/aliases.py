@@ -14,7 +14,7 @@ from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
-from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_response
+from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_response, select_by_alias
 from .credentials import CredentialRevoker, Event
 from .directory import Directory, T, alias_names
 from .mfa.requirements import Requirements
@@ -72,7 +72,7 @@ class AliasRoutes(RouteGroup):
         elif not p.name or not p.mount_accessor:
             raise InvalidRequest("'id' or 'mount_accessor' and 'name' must be provided")
         else:
-            owner = await find_by_alias(self.router, view, identity.entities, p.mount_accessor, p.name)
+            owner = await select_by_alias(self.router, view, identity.entities, p.mount_accessor, p.name)
             alias = None if owner is None else owner.alias_on(p.mount_accessor, p.name)
         if p.mount_accessor:
             AliasFormatter(self.router).require_mount(p.mount_accessor)

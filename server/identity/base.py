@@ -15,6 +15,7 @@ from ..access.policy.policies import normalize_policy_names
 from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
+from .alias_case import require_same_spelling
 from .directory import Directory, T
 from .records import Alias
 
@@ -188,6 +189,15 @@ async def find_by_alias(router: Router, view: ReadView, directory: Directory[T],
     return await directory.by_alias(view, accessor, name, AliasFormatter(router).entry(accessor))
 
 
+async def select_by_alias(
+    router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str
+) -> T | None:
+    """Like ``find_by_alias``, for a name from a request. Raises InvalidRequest if it may mean another user."""
+    record = await find_by_alias(router, view, directory, accessor, name)
+    require_same_spelling(AliasFormatter(router).entry(accessor), directory, record, name)
+    return record
+
+
 async def look_up(router: Router, view: ReadView, directory: Directory[T], p: LookupParams) -> T | None:
     """Find an entity or group by ID, name or alias. Raises InvalidRequest unless the request has exactly one
     criterion.
@@ -202,5 +212,5 @@ async def look_up(router: Router, view: ReadView, directory: Directory[T], p: Lo
     if p.alias_id:
         return await directory.by_alias_id(view, p.alias_id)
     if p.alias_name:
-        return await find_by_alias(router, view, directory, p.alias_mount_accessor, p.alias_name)
+        return await select_by_alias(router, view, directory, p.alias_mount_accessor, p.alias_name)
     return await directory.find(view, p.id, p.name)

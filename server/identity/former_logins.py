@@ -4,10 +4,13 @@ A login belongs to the last alias that had its name, or to that alias's last ent
 A revocation follows these records, so using or issuing a token needs to read only the generation of its entity.
 
     identity/former-login/<login key>/<entity>  a ``Record``, which has the name because the key ignores case
+    identity/former-login/<login key>/<entity>~<hash of name>  the same for each further spelling
     identity/former-logins-of/<id>/<login key>  marks an entity or alias that such a record has named
 """
 
 from __future__ import annotations
+
+import hashlib
 
 from ...framework.storage import ReadView, View
 from ..access.tokens.entry import login_key
@@ -29,7 +32,10 @@ class FormerLogins:
         await self.delete(view, alias.id)
         for _, former_id, accessor, name in (*records, [owner_id, entity_id, alias.mount_accessor, alias.name]):
             key = login_key(accessor, name)
-            view.put(f"{self._by_login}{key}/{former_id}", f"{owner_id}/{former_id}/{accessor}/{name}".encode())
+            path = f"{self._by_login}{key}/{former_id}"
+            if (stored := await view.get(path)) and stored.decode().split("/", 3)[-1] != name:
+                path += f"~{hashlib.sha256(name.encode()).hexdigest()}"
+            view.put(path, f"{owner_id}/{former_id}/{accessor}/{name}".encode())
             view.put(f"{self._by_id}{former_id}/{key}", b"")
             view.put(f"{self._by_id}{owner_id}/{key}", b"")
 
@@ -43,7 +49,9 @@ class FormerLogins:
 
     async def delete(self, view: View, id_: str) -> None:
         for key in await view.list(f"{self._by_id}{id_}/"):
-            view.delete(f"{self._by_login}{key}/{id_}")
+            for child in await view.list(f"{self._by_login}{key}/"):
+                if id_ in (child, child.rpartition("~")[0]):
+                    view.delete(f"{self._by_login}{key}/{child}")
             view.delete(f"{self._by_id}{id_}/{key}")
 
     async def _read(self, view: ReadView, key: str) -> list[Record]:

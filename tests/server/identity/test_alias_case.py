@@ -78,14 +78,15 @@ async def test_a_new_mount_rejects_another_spelling_until_an_operator_chooses(se
     assert (await log_in(server, *login)).auth["client_token"]
 
 
-async def test_a_new_mount_has_one_alias_for_all_spellings(server):
+async def test_a_new_mount_neither_creates_nor_selects_an_alias_by_another_spelling(server):
     accessor = await add_mount(server)
     (kate,) = await entities(server, "Kate")
     former = (await server.write("entity", name="former", disabled=True))["id"]
-    assert (await server.write("lookup/entity", alias_name="kate", alias_mount_accessor=accessor))["id"] == kate
-    await server.write("entity-alias", name="kate", mount_accessor=accessor, canonical_id=former)
-    with pytest.raises((InvalidRequest, PermissionDenied)):
-        await log_in(server, "Kate")
+    with pytest.raises(InvalidRequest, match="tune case_sensitive_alias"):
+        await server.write("lookup/entity", alias_name="kate", alias_mount_accessor=accessor)
+    with pytest.raises(InvalidRequest, match="tune case_sensitive_alias"):
+        await server.write("entity-alias", name="kate", mount_accessor=accessor, canonical_id=former)
+    assert await entities(server, "Kate") == [kate]
 
 
 async def test_a_login_may_have_both_spellings_of_a_group(server):

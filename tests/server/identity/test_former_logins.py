@@ -364,3 +364,19 @@ async def test_a_revocation_ends_the_access_tokens_of_a_former_entity(server):
     before = {await generations.current(server.tenant.store, entity) for entity in entities}
     await server.call("update", f"{ENTITY}{entities[1]}/lost-phone")
     assert before.isdisjoint([await generations.current(server.tenant.store, entity) for entity in entities])
+
+
+@pytest.mark.parametrize("revoked", ["Ann", "ann"])
+async def test_two_spellings_that_have_left_one_entity_are_both_remembered(server, revoked):
+    await server.call("update", "sys/auth/approle", {"type": "approle", "config": {"case_sensitive_alias": True}})
+    accessor, tokens, entities = server.tenant.router["auth/approle/"].entry.accessor, {}, {}
+    for number, name in enumerate(("Ann", "ann")):
+        role = {"role_id": name, "bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"}
+        await server.call("update", f"auth/approle/role/{number}", role)
+        await server.call("update", ALIAS, {"name": name, "mount_accessor": accessor, "canonical_id": server.ann})
+        tokens[name] = (await server.call("update", "auth/approle/login", {"role_id": name}, "")).auth["client_token"]
+        entities[name] = await move(server, name, accessor)
+    await server.call("update", f"{ENTITY}{entities[revoked]}/lost-phone")
+    assert not await server.alive(tokens[revoked])
+    await server.call("delete", ENTITY + server.ann)
+    assert not await server.tenant.identity.former_logins.named(server.tenant.store, accessor, "ann", None)
