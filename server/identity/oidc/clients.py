@@ -53,7 +53,11 @@ class ClientRoutes(KeyRoutes):
         """Create or update a client. Its ID and its generated secret never change."""
         old = await self.oidc.clients.get(req.storage, p.name)
         updates = requested_changes(p)
-        icon = updates.pop("icon", None)
+        # Vault ignores both settings for the appearance, so a value that we cannot use must not fail the write.
+        icon, ignored = updates.pop("icon", None), list[str]()
+        if len(updates.get("display_name", "")) > _MAX_DISPLAY_NAME_LENGTH:
+            del updates["display_name"]
+            ignored.append(f"display_name must have at most {_MAX_DISPLAY_NAME_LENGTH} characters, and was ignored")
         if not updates.get("client_id"):
             updates.pop("client_id", None)
         if old is not None:
@@ -67,8 +71,6 @@ class ClientRoutes(KeyRoutes):
             raise InvalidRequest("client_credentials=true is only allowed for client_type=confidential")
         if client.refresh_token_reuse_interval > _MAX_REUSE_INTERVAL_SECONDS:
             raise InvalidRequest(f"refresh_token_reuse_interval must be at most {_MAX_REUSE_INTERVAL_SECONDS} seconds")
-        if len(client.display_name) > _MAX_DISPLAY_NAME_LENGTH:
-            raise InvalidRequest(f"display_name must have at most {_MAX_DISPLAY_NAME_LENGTH} characters")
         for assignment in client.assignments:
             if await self.oidc.assignments.get(req.storage, assignment) is None:
                 raise InvalidRequest(f'assignment "{assignment}" does not exist')
@@ -90,11 +92,14 @@ class ClientRoutes(KeyRoutes):
         else:
             self.oidc.clients.put(req.storage, p.name, client)
         if icon is not None:
-            set_icon(req.storage, p.name, client, icon)
+            try:
+                set_icon(req.storage, p.name, client, icon)
+            except InvalidRequest as error:
+                ignored.append(f"{error}, and was ignored")
         warnings = list(_client_warnings(client))
         if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
-        return Response(warnings=[*map(Advice, warnings[:_MAX_WARNINGS])]) if warnings else None
+        return Response(warnings=[*ignored, *map(Advice, warnings[:_MAX_WARNINGS])]) if warnings or ignored else None
 
     async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""

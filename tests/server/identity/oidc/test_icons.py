@@ -6,7 +6,6 @@ import base64
 import io
 
 import pytest
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.identity.oidc.test_applications import APP, applications
 from caveau.tests.server.identity.oidc.test_prompt import check
 from PIL import Image
@@ -56,11 +55,12 @@ async def test_an_icon_that_an_older_release_left_behind_does_not_pass_to_a_new_
         ({"icon": image(suffix=b"<script>")}, "must be a PNG"),
         ({"icon": image((513, 1))}, "512 pixels"),
         ({"icon": image(suffix=bytes(50_000))}, "64 KiB"),
-        ({"display_name": "x" * 65, "icon": image()}, "64 characters"),
+        ({"display_name": "x" * 65}, "64 characters"),
     ],
     ids=["svg", "url", "gif", "appended", "wide", "large", "long name"],
 )
-async def test_anything_else_is_rejected(provider, settings, message):
-    with pytest.raises(InvalidRequest, match=message):
-        await provider.server.write("oidc/client/app", **settings)
+async def test_anything_else_is_ignored_with_a_warning(provider, settings, message):
+    response = await provider.server.call("update", "identity/oidc/client/app", {"id_token_ttl": 77, **settings})
+    assert message in response.warnings[0]
+    assert (await provider.server.read("oidc/client/app"))["id_token_ttl"] == 77
     assert await applications(provider) == APP
