@@ -5,11 +5,12 @@ only an alias, and performs the same checks. A renamed function or class needs j
 ``moved`` keeps the old names of modules.
 
 A class that defines or uses any new name was written later, and may use words such as ``role`` for its own purposes.
-Do not rename another public name, because no rule can tell such a helper from an override.
+Do not rename another public name, because no rule can always tell such a helper from an override.
 """
 
 from __future__ import annotations
 
+import inspect
 import logging
 from collections.abc import Callable
 from functools import wraps
@@ -32,7 +33,9 @@ class _Alias:
         target = owner if instance is None else instance
         # A plugin's override gets here through ``super()``. The new name would lead back to that override.
         for cls in reversed(owner.__mro__):
-            if isinstance(vars(cls).get(self.new), _Override):
+            if isinstance(override := vars(cls).get(self.new), _Override):
+                if override.replaced is not None:
+                    return override.replaced.__get__(instance, owner)
                 return getattr(super(cls, target), self.new)
         return getattr(target, self.new)
 
@@ -47,8 +50,9 @@ class _AssignableAlias(_Alias):
 class _Override:
     """The new name of a member that a plugin's class defines under the old one."""
 
-    def __init__(self, old: str) -> None:
+    def __init__(self, old: str, replaced: Any = None) -> None:
         self.old = old
+        self.replaced = replaced  # what the same class defines under the new name
 
     def __get__(self, instance: object, owner: type) -> Any:
         return getattr(owner if instance is None else instance, self.old)
@@ -58,7 +62,7 @@ class _Override:
 
 
 def _adapt(cls: type) -> None:
-    """Make what a plugin's class defines or assigns under old names take effect, unless it has any new name."""
+    """Make what a plugin's class defines or assigns under old names take effect, unless it may be a helper."""
     members = [(base, name, member) for base in cls.__mro__ for name, member in vars(base).items()]
     renames = {name: member.new for _, name, member in members if type(member) is _Alias}
     own = [
@@ -71,12 +75,51 @@ def _adapt(cls: type) -> None:
     has_new_names = not used.union(dict(own)).isdisjoint(renames.values())
     for old, new in renames.items():
         if has_new_names:
-            if old in defined:
+            if old in defined and _is_override(cls, old, new, defines_new=new in defined):
+                _apply_override(cls, old, new, defines_new=new in defined)
+            if old in defined and not isinstance(inspect.getattr_static(cls, new, None), _Override):
                 _log.warning("%s.%s does not override %s: rename it if it should", cls.__name__, old, new)
         elif old in defined and (callable(getattr(cls, old)) or not callable(getattr(cls, new, None))):
             setattr(cls, new, _Override(old))  # A plain value cannot override a method.
         elif not callable(getattr(cls, new, None)):
             setattr(cls, old, _AssignableAlias(new))
+
+
+def _apply_override(cls: type, old: str, new: str, *, defines_new: bool) -> None:
+    """Run ``old`` for each call of ``new``. Raises TypeError if that would skip the plugin's own ``new``."""
+    if any(isinstance(vars(base).get(new), _Override) for base in cls.__mro__):
+        return
+    if defines_new and old in _names_in(getattr(cls, new)):  # It calls the old one itself.
+        return
+    if defines_new and "super" not in _names_in(getattr(cls, old)):
+        raise TypeError(f"{cls.__name__} overrides {new} twice: move the code of {old} into {new}")
+    setattr(cls, new, _Override(old, vars(cls).get(new)))
+
+
+def _is_override(cls: type, old: str, new: str, *, defines_new: bool) -> bool:
+    """Return whether a method with an old name is evidently an override, although its class has new names.
+
+    Skipping it could drop a restriction, and treating a helper as an override would break the plugin.
+    """
+    method = getattr(cls, old)
+    inherited = next((vars(base)[new] for base in cls.__mro__ if not _is_plugin(base) and new in vars(base)), None)
+    if not (inspect.isfunction(method) and inspect.isfunction(inherited)):
+        return False
+    names = _names_in(method)
+    calls_base = not names.isdisjoint({"super", *(base.__name__ for base in cls.__mro__[1:] if hasattr(base, new))})
+    if calls_base and old in names:
+        return True
+    if list(inspect.signature(method).parameters) != list(inspect.signature(inherited).parameters):
+        return False
+    if defines_new or (new in names and not calls_base):  # It would bypass the new method, or call itself forever.
+        return False
+    return inspect.iscoroutinefunction(method) and inspect.iscoroutinefunction(inherited)
+
+
+def _names_in(function: Any) -> set[str]:
+    """Return the global names and attributes that a function uses."""
+    function = inspect.unwrap(function)
+    return set(function.__code__.co_names) if isinstance(function, FunctionType) else set()
 
 
 def _is_plugin(cls: type) -> bool:

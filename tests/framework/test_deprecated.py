@@ -1,4 +1,4 @@
-"""Overrides under old names take effect, unless the plugin has a new name."""
+"""Overrides under old names take effect, unless they may be helpers of a plugin that has new names."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ async def test_an_unrelated_member_with_an_old_name_overrides_nothing(member):
     assert await cls().get_role(None, "ann") is ROLE
 
 
-@pytest.mark.parametrize("member", [restricted, StoredRole, staticmethod(lambda claims: ""), lambda self, name: None])
+@pytest.mark.parametrize("member", [StoredRole, staticmethod(lambda claims: ""), lambda self, name: None])
 @pytest.mark.parametrize("name", ["get_role", "helper"])
 async def test_a_plugin_that_defines_or_uses_a_new_name_keeps_its_helpers(member, name, caplog):
     assert await plugin(role=member, **{name: get_role})().get_role(None, "lost") is ROLE
@@ -80,3 +80,55 @@ async def test_a_static_method_is_an_override():
 
     with pytest.raises(PermissionDenied):
         await plugin(role=staticmethod(deny))().get_role(None, "ann")
+
+
+async def through_the_new_name(self, storage, name):
+    if name == "lost":
+        raise PermissionDenied
+    return await Roles.get_role(self, storage, name)
+
+
+async def on_its_own(self, storage, name):
+    if name == "lost":
+        raise PermissionDenied
+    return ROLE
+
+
+async def forwarding(self, storage, name):
+    return await self.role(storage, name)
+
+
+@pytest.mark.parametrize(
+    "members",
+    [
+        {"role": restricted, "helper": get_role},
+        {"role": restricted, "get_role": forwarding},
+        {"role": through_the_new_name},
+        {"role": on_its_own, "helper": get_role},
+    ],
+)
+async def test_a_restriction_under_an_old_name_applies_next_to_new_names(members):
+    for cls in (plugin(**members), plugin(plugin(**members)), plugin(plugin(object, **members), Roles)):
+        assert await cls().get_role(None, "ann") is ROLE
+        with pytest.raises(PermissionDenied):
+            await cls().role_for_token(None, Auth([], internal={"role": "lost"}))
+
+
+@pytest.mark.parametrize("name", ["lost", "stolen"])
+async def test_restrictions_under_both_names_apply(name):
+    class Shop(Roles):
+        __module__, get_role = "shop", on_its_own
+
+        async def role(self, storage, name):
+            if name == "stolen":
+                raise PermissionDenied
+            return await super().role(storage, name)
+
+    assert await Shop().get_role(None, "ann") is ROLE
+    with pytest.raises(PermissionDenied):
+        await Shop().get_role(None, name)
+
+
+def test_a_class_is_rejected_if_only_one_of_its_overrides_can_run():
+    with pytest.raises(TypeError, match="Plugin overrides get_role twice"):
+        plugin(role=restricted, get_role=on_its_own)
