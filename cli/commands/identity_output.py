@@ -56,13 +56,13 @@ def client_without_wrapping(run: Invocation) -> Client:
 
 
 def link_base(run: Invocation) -> str:
-    """Return the first that other devices can use of the public address, this command's address and ``api_addr``."""
+    """Return the public address. Without one, use this command's address, or ``api_addr`` if only that is not local."""
     server: dict[str, Any] = {}
     with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
         server = client_without_wrapping(run).request_data("GET", "sys/internal/ui/address")
     own = run.client.settings.address
-    urls = [str(url) for url in (server.get("address"), f"{own.text}{own.prefix}", server.get("api_addr")) if url]
-    return min(urls, key=is_local).rstrip("/")
+    urls = [str(url) for url in (f"{own.text}{own.prefix}", server.get("api_addr")) if url]
+    return str(server.get("address") or min(urls, key=is_local)).rstrip("/")
 
 
 def is_local(url: str) -> bool:

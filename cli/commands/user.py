@@ -92,7 +92,7 @@ def sessions(run: Invocation) -> int:
     if not run.is_table:
         return run.print_data(active_sessions)
     if webhooks := data.get("webhooks"):
-        run.echo(f"Webhooks, which continue without a session: {', '.join(webhooks)}\n")
+        terminal.warn(f"Webhooks, which continue without a session: {', '.join(webhooks)}")
     if not active_sessions:
         return run.echo("No sessions")
     rows = [
@@ -117,6 +117,10 @@ def revoke_sessions(run: Invocation) -> int:
         raise CommandError("Provide either -accessor or -all.", 1)
     with run.on_error("Error revoking sessions"):
         result = extract_data(run, run.client.write(f"{_sessions_path(run)}/revoke", body))
+    if result.get("batch_tokens_kept"):
+        if not run.is_table:
+            run.print_data(result)
+        raise CommandError(f"The user may still be logged in. Revoked sessions: {result['revoked_sessions']}")
     return (
         run.print_success(f"Revoked sessions: {result['revoked_sessions']}") if run.is_table else run.print_data(result)
     )
@@ -230,7 +234,7 @@ def _print_user_result(run: Invocation, user: dict[str, Any], success_message: s
 
 
 _LOGIN_FLAGS = (
-    Flag("ask-password", "bool", "Prompt for a temporary password instead of creating an invitation."),
+    Flag("ask-password", "bool", "Prompt for a temporary password instead of creating an invitation.", sensitive=True),
     Flag(
         "mount", "string", "Mount path of the userpass auth method. Needed only if there are several userpass mounts."
     ),

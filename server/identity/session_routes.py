@@ -77,7 +77,8 @@ class SessionRoutes(RouteGroup):
     async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> Response:
         """Revoke one session of an entity, or all of them, with their child tokens and leases.
 
-        The caller must also be allowed to use auth/token/revoke-accessor.
+        The caller must also be allowed to use auth/token/revoke-accessor. Unless that applies to any accessor, batch
+        tokens stay valid, and the response has batch_tokens_kept=true.
         """
         return await self._revoke(req, p, await self.identity.entity(req, p.id))
 
@@ -98,7 +99,8 @@ class SessionRoutes(RouteGroup):
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
             if not (is_own or revoked.sessions or revoked.keeps_batch):
                 await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
-            return Response({"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
+            remaining = {"batch_tokens_kept": True} if revoked.keeps_batch else {}
+            return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)
         return Response({"revoked_sessions": 1})

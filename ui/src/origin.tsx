@@ -23,7 +23,8 @@ export async function fetchPublicAddress(): Promise<{ address: string; api_addr?
 /** Return the server's URL for shared links: its public address, or else the page's, unless that is loopback. */
 async function fetchPublicOrigin(): Promise<string> {
   const { address, api_addr: apiAddr } = await fetchPublicAddress();
-  return address && !isLoopbackUrl(address) ? address : publicOrigin(BASE_URL, apiAddr);
+  // A public address on loopback means a forwarded port, and `api_addr` is then an internal name.
+  return address && !isLoopbackUrl(address) ? address : publicOrigin(BASE_URL, address ? "" : apiAddr);
 }
 
 /** Return the server's URL for links that are sent to other people. It is `BASE_URL` until loaded. */

@@ -58,17 +58,17 @@ def test_an_invitation_in_a_namespace(run_as):
 
 @pytest.mark.parametrize(("public", "api_addr", "base"), [
     ("", "https://nas.lan:8200/", "https://nas.lan:8200/ui/"),
-    ("http://localhost:8200", "https://nas.lan", "https://nas.lan/ui/"),
+    ("http://localhost:8200", "http://node1:8200", "http://localhost:8200/ui/"),
     ("https://a.example", "https://nas.lan", "https://a.example/ui/"),
     ("", "http://0.0.0.0:8200", "http://127.0.0.1:"),
 ])  # fmt: skip
-def test_an_invitation_avoids_a_loopback_address(caveau, public, api_addr, base):
+def test_an_invitation_uses_the_public_address_or_else_avoids_loopback(caveau, public, api_addr, base):
     user = {"username": "mia", "namespace": "", "invitation": {"token": "t", "expire_time": "later"}}
     responses = [StubResponse(200, {"data": data}) for data in (user, {"address": public, "api_addr": api_addr})]
     with serving(*responses) as stub:
         result = caveau("user", "add", f"-address={stub.address}", "mia")
     assert link_in(result.out).startswith(base)
-    assert ("only on this machine" in result.err) is ("127.0.0.1" in base)
+    assert ("only on this machine" in result.err) is base.startswith("http:")
 
 
 def test_offboard_has_its_own_exit_code_if_something_remains(run_as):
@@ -80,18 +80,18 @@ def test_offboard_has_its_own_exit_code_if_something_remains(run_as):
     assert 'The entity "bob" does not exist' in run_as("root", "user offboard bob", code=2)
 
 
-def test_the_sessions_of_a_user_include_their_webhooks(run_as):
+def test_the_sessions_of_a_user_include_their_webhooks(run_as, caveau):
     run_as("root", "auth enable -path=staff userpass")
     run_as("root", "policy write hooks -", 'path "sys/events/*" { capabilities = ["create", "read", "update"] }')
     run_as("root", "write auth/staff/users/eve password=secret token_policies=hooks")
     token = log_in(run_as, "eve", "secret", "-path=staff")
     entity = json.loads(run_as(token, "token lookup -format=json"))["data"]["entity_id"]
     run_as("root", f"write identity/entity/id/{entity} name=eve")
-    assert "Webhooks" not in run_as("root", "user sessions eve")
+    assert "Webhooks" not in caveau("user", "sessions", "eve").err
     run_as(token, "write sys/events/webhooks/chat url=http://127.0.0.1:9/ event_types=kv-v2/*")
     run_as(token, "token revoke -self")
-    expected = "Webhooks, which continue without a session: sys/events/webhooks/chat\n\nNo sessions\n"
-    assert run_as("root", "user sessions eve") == expected
+    assert run_as("root", "user sessions eve") == "No sessions\n"
+    assert "without a session: sys/events/webhooks/chat" in caveau("user", "sessions", "eve").err
     run_as("root", "auth disable staff")  # The other tests expect only one userpass mount.
 
 
@@ -158,3 +158,9 @@ def test_an_invitation_links_to_the_public_address(run_as, monkeypatch):
         run_as(server.token, "auth enable userpass")
         run_as(server.token, "write sys/config/address address=https://home.example/caveau")
         assert link_in(run_as(server.token, "user add ada")).startswith("https://home.example/caveau/ui/#/")
+
+
+@pytest.mark.parametrize("line", ["setup -notify", "setup -new-password", "user add -ask-password"])
+def test_a_secret_that_is_passed_to_a_switch_is_not_repeated(caveau, line):
+    result = caveau(*f"{line}=ntfys://ntfy.test/s3cret".split())
+    assert (result.code, "without a value" in result.err, "s3cret" in result.out + result.err) == (1, True, False)

@@ -319,6 +319,7 @@ async def test_revoking_batch_tokens_needs_the_permission_for_any_accessor(serve
     await server.policy("revoker", allow("auth/token/revoke-accessor"))
     response = await server.call("update", path, {"all": True}, await server.token(["desk"]))
     assert "Batch tokens were not revoked" in response.warnings[0]
+    assert response.data["batch_tokens_kept"]
     assert await server.alive(token)
     assert not (await server.call("update", path, {"all": True}, await server.token(["desk", "revoker"]))).warnings
     assert not await server.alive(token)

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post } from "../api";
+import { save } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
@@ -36,15 +36,15 @@ interface Props {
 export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.Element {
   const [displayName, setDisplayName] = useState(client.display_name ?? "");
   const [removeIcon, setRemoveIcon] = useState(false);
-  const save = async (fields: FormData): Promise<void> => {
+  const submit = async (fields: FormData): Promise<void> => {
     const file = fields.get("icon") as File;
     const icon = file.name ? await toIcon(file) : removeIcon ? "" : undefined;
-    await post(clientPath(name), { display_name: displayName.trim(), icon });
+    await save(clientPath(name), { display_name: displayName.trim(), icon });
     onSaved();
     onClose();
   };
   return (
-    <Form action={save} submitLabel="Save" onCancel={onClose}>
+    <Form action={submit} submitLabel="Save" onCancel={onClose}>
       <Field
         label="Name"
         hint="Users see it on their dashboard and when they log in. The client ID does not change."

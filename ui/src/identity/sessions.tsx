@@ -1,6 +1,6 @@
 import { LogOut, MonitorSmartphone } from "lucide-preact";
 import type { JSX } from "preact";
-import { type Data, get, nullOnClientError, post } from "../api";
+import { type Data, get, nullOnClientError, save } from "../api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
@@ -37,7 +37,7 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
     [path, reloadCount],
   );
   if (query.value === null) return null;
-  const revoke = (selector: Data): void => void post(`${path}/revoke`, selector).then(query.reload, showErrorToast);
+  const revoke = (selector: Data): void => void save(`${path}/revoke`, selector).then(query.reload, showErrorToast);
   const sessions = query.value?.sessions ?? [];
   const webhooks = query.value?.webhooks ?? [];
   const otherCount = sessions.filter(({ current }) => !current).length;
