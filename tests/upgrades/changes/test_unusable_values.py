@@ -1,0 +1,133 @@
+"""A value that the server cannot use as it is never lifts a restriction.
+
+Each test checks the harmless neighbour first, and then the exploit.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+
+import pytest
+from caveau.tests.storage.seals.fake_kms import serve_json
+from caveau.tests.support.peers import caveau_server, clean_environment
+from caveau.tests.support.released import V0_5
+
+from .comparison import Api, compared_with
+
+pytestmark = compared_with(V0_5)
+
+
+@pytest.fixture
+def run(api, release, tmp_path):
+    def run(*arguments, token="root"):
+        variables = clean_environment(tmp_path) | {"VAULT_ADDR": api.server.address, "VAULT_TOKEN": token}
+        command = [*release.command, *arguments]
+        return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=120)
+
+    return run
+
+
+def test_a_fraction_of_a_second_is_not_unlimited(api, release, run):
+    def lifetimes(ttl):
+        for name in ("ttl", "explicit_max_ttl", "period"):
+            yield api.write("auth/token/create", {name: ttl}).auth["lease_duration"]
+        yield api.log_in("ann", token_ttl=ttl)["lease_duration"]
+        api.write("sys/mounts/secret/tune", {"default_lease_ttl": ttl})
+        yield api.read("sys/mounts/secret/tune")["default_lease_ttl"]
+        renewal = run("token", "renew", "-format=json", f"-increment={ttl}", api.token("default"))
+        yield json.loads(renewal.stdout)["auth"]["lease_duration"]
+
+    assert set(lifetimes("90500ms")) == {90}
+    for seconds in lifetimes("500ms"):
+        with release.fixed():
+            assert seconds == 1
+
+
+def test_a_denied_number_is_denied_in_any_spelling(api, release):
+    rule = 'path "*" { capabilities = ["read", "create"], denied_parameters = { version = ["1"] } }'
+    api.write("sys/policies/acl/new", {"policy": rule})
+    api.write("sys/mounts/kv", {"type": "kv"})
+    token = api.token("new")
+    for value in "ab":
+        api.write("secret/data/a", {"data": {"a": value}})
+    assert api.read("secret/data/a?version=02", token)["data"] == {"a": "b"}
+    api.write("kv/text", {"version": "1.0"}, token)
+    for spelling in ("01", "1.0", "0x1", "%2B1"):
+        reply = api.call("GET", f"secret/data/a?version={spelling}", token=token)
+        with release.fixed():
+            assert reply.status == 403
+
+
+def test_an_unsupported_proxy_is_not_bypassed(release):
+    seen = []
+    with serve_json(lambda request, body: seen.append(request.path)) as address:
+        program = ["/usr/bin/env", f"http_proxy=https://{address}", "no_proxy=", *release.command]
+        with caveau_server(program=program) as server:
+            Api(server).write("sys/auth/jwt", {"type": "jwt"})
+            for host in ("127.0.0.1", "0.0.0.0"):  # both are this machine, but only the first is exempt
+                url = f"http://{host}:{address.rpartition(':')[2]}/{host}"
+                Api(server).call("POST", "auth/jwt/config", {"jwks_url": url})
+    assert "/127.0.0.1" in seen
+    with release.fixed():
+        assert "/0.0.0.0" not in seen
+
+
+def test_another_spelling_does_not_select_an_alias_until_an_operator_chooses(api, release):
+    api.write("sys/auth/approle", {"type": "approle"})
+    accessor = api.read("sys/auth/approle")["accessor"]
+
+    def select(name):
+        yield api.call("POST", "identity/lookup/entity", {"alias_name": name, "alias_mount_accessor": accessor})
+        yield api.call("POST", "identity/entity-alias", {"name": name, "mount_accessor": accessor})
+
+    alias = api.write("identity/entity-alias", {"name": "KATE", "mount_accessor": accessor}).data["id"]
+    api.write(f"identity/entity-alias/id/{alias}", {"name": "kate"})
+    assert all(reply.ok for reply in select("kate"))
+    for reply in select("Kate"):
+        with release.fixed():
+            assert "tune case_sensitive_alias" in str(reply.body.get("errors"))
+    api.write("sys/auth/approle/tune", {"case_sensitive_alias": False})
+    assert [reply.status for reply in select("KATE")] == [200, 200]
+
+
+def test_revoking_sessions_succeeds_only_if_the_user_is_logged_out(api, release, run):
+    api.policy("desk", {"identity/entity/*": ["read", "update"]})
+    api.policy("revoker", {"auth/token/revoke-accessor": ["update"]})
+
+    def revoke(*policies):
+        ann = api.log_in("ann", token_type="batch")
+        api.write(f"identity/entity/id/{ann['entity_id']}", {"name": "ann"})
+        result = run("user", "revoke-sessions", "-all", "ann", token=api.token(*policies))
+        return result.returncode, api.accepts(ann["client_token"])
+
+    assert revoke("desk", "revoker") == (0, False)
+    result = revoke("desk")
+    with release.fixed():
+        assert result == (2, True)
+
+
+AGENT = """
+auto_auth {
+  method "token_file" { config = { token_file_path = "token" } }
+}
+template_config { exit_on_retry_failure = true }
+template {
+  destination = "out"
+  contents = <<TEXT
+{{ "CA" | writeToFile "regular" "" "" "0644" "append" }}{{ "CA" | writeToFile "link" "" "" "0644" "append" }}
+TEXT
+}
+"""
+
+
+def test_the_agent_does_not_copy_the_target_of_a_link(release, run, tmp_path):
+    for name, text in {"agent.hcl": AGENT, "token": "root", "regular": "leaf "}.items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "token").chmod(0o600)
+    (tmp_path / "link").symlink_to("token")
+    result = run("agent", "-config=agent.hcl", "-exit-after-auth")
+    assert (tmp_path / "regular").read_text() == "leaf CA"
+    with release.fixed():
+        assert (tmp_path / "link").stat().st_mode & 0o777 == 0o600
+        assert "not a symbolic link" in result.stdout + result.stderr
