@@ -11,6 +11,7 @@ from ...framework.routes import Route
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.kv_backend import KvBackend
 from ..access.policy import ACL
+from ..access.policy.parse import Rule
 from ..access.policy.policies import normalize_policy_names
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
@@ -126,6 +127,16 @@ class Inspector:
         names = next((role[field] for field in _POLICY_FIELDS if role.get(field)), ())
         names = names.split(",") if isinstance(names, str) else names
         return normalize_policy_names(names, default=not role.get("token_no_default_policy"))
+
+    async def approle_id(self, mount: MountInfo, name: str) -> str:
+        """Return the role ID of an AppRole, which is the name of its alias."""
+        response = await self._auth_mount(mount).call_engine(self._store, "read", f"role/{name}/role-id")
+        return str(response.data["role_id"])
+
+    async def templated_rules(self, names: tuple[str, ...]) -> list[tuple[str, Rule]]:
+        """Return the rules of these policies that have identity templates, each with the name of its policy."""
+        policies = [stored.policy for name in names if (stored := await self._tenant.policies.get(self._store, name))]
+        return [(policy.name, rule) for policy in policies for rule in policy.rules if "{{" in rule.path]
 
     def _mount(self, point: str) -> Mount:
         """Raises NotFound if the mount has been disabled in the meantime."""

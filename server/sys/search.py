@@ -90,6 +90,11 @@ class SearchRoutes(RouteGroup):
         reader = await EntityAccess.of(self.inspector, self.tokens_of, req, p.readable_by) if p.readable_by else None
         if reader is not None and reader.reaches_child_namespaces():
             warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
+        if reader is not None and reader.uncertain_mounts:
+            warnings.append(
+                f"The list of secrets may be incomplete: logins at {', '.join(reader.uncertain_mounts)} may have had "
+                "other policies than the entity and its current tokens. Check the roles and groups there."
+            )
         async for result in _visible_secrets(req, self.routing, p.folder.strip("/")):
             if reader is not None and not self.inspector.can_read(reader.acls, result.view.data_path(result.path)):
                 continue

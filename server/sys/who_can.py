@@ -22,13 +22,15 @@ from ...framework.errors import (
 from ...framework.toolkit.kv_backend import noop_handler
 from ..access.policy import ACL
 from ..access.policy.merged_rule import OPERATIONS
+from ..access.policy.parse import Rule
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.entry import TokenEntry
-from ..identity.records import Entity
+from ..identity.records import Entity, Profile
 from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import InspectedPath, Inspector
+from .login_templates import depends_on_login, may_match
 
 _LIST_PATHS: Final[Mapping[str, str]] = {
     "entity": "identity/entity/name", "group": "identity/group/name", "token": "auth/token/accessors",
@@ -105,9 +107,13 @@ async def _holders_response(
     counts the hidden holders.
     """
     allowed, excluded, warnings = list[dict[str, Any]](), list[dict[str, Any]](), list[str]()
+    uncertain = list[dict[str, Any]]()
     async for holder in holders:
         if holder["policies"]:
             allowed.append(holder)
+        elif "templated" in holder:
+            if len(uncertain) < _MAX_EXCLUDED:
+                uncertain.append(holder)
         elif len(excluded) < _MAX_EXCLUDED:
             excluded.append(holder)
         if len(allowed) == _MAX_HOLDERS:
@@ -119,17 +125,27 @@ async def _holders_response(
     warnings += [
         f"Not {holder['kind']} {holder['name']}: {holder['why']}" for holder in await _filter_listable(req, excluded)
     ]
+    if uncertain:
+        examples = "; ".join(
+            f"{holder['kind']}/{holder['name']} with the policy {holder['templated']}"
+            for holder in await _filter_listable(req, uncertain)
+        )
+        warnings.append(
+            "The list may be incomplete, because some policy templates get their values only at login"
+            + (f", for example: {examples}." if examples else ".")
+        )
     return Response({**data, "holders": visible}, warnings=warnings)
 
 
 @dataclass(frozen=True, slots=True)
 class EntityAccess:
     """The effective read access of an entity. ``acls`` has one ACL for each set of policies that its tokens and logins
-    have.
+    have. ``uncertain_mounts`` has the auth methods whose logins may get other permissions.
     """
 
     inspector: Inspector
     acls: tuple[ACL, ...]
+    uncertain_mounts: tuple[str, ...]
 
     @classmethod
     async def of(cls, inspector: Inspector, tokens_of: TokensOf, req: CoreRequest, entity_id: str) -> EntityAccess:
@@ -142,12 +158,20 @@ class EntityAccess:
         await subrequests.send("read", f"identity/entity/id/{entity_id}", handler=noop_handler)
         profile = existing(await inspector.profile(entity_id))
         policy_sets = {("default",), *(token.policies for token in await tokens_of(profile.entity))}
-        for mount in inspector.routing.mounts():
-            if (alias := profile.aliases.get(mount.entry.accessor)) is not None and "users" in _role_folders(mount):
-                # An alias can have a name that no user can have, such as "a/password" or a very long one.
-                with suppress(NotFound, InvalidRequest, UnsupportedPath, UnsupportedOperation):
-                    policy_sets.add(await inspector.role_policies(mount, f"users/{alias.name}", req))
-        return cls(inspector, tuple([await inspector.policy_acl(names, profile) for names in policy_sets]))
+        uncertain = set[str]()
+        mounts = {mount.entry.accessor: mount for mount in inspector.routing.mounts()}
+        for alias in profile.entity.aliases:
+            if (mount := mounts.get(alias.mount_accessor)) is None:
+                continue
+            if (policies := await _account_policies(inspector, req, mount, alias.name)) is not None:
+                policy_sets.add(policies)
+            if mount.entry.type == "approle":
+                if policies is None or await _unevaluated_rules(inspector, policies, mount, profile):
+                    uncertain.add(mount.point)
+            elif mount.entry.type != "userpass":  # The alias does not say which roles or groups a login has used.
+                uncertain.add(mount.point)
+        acls = [await inspector.policy_acl(names, profile) for names in policy_sets]
+        return cls(inspector, tuple(acls), tuple(sorted(uncertain)))
 
     def reaches_child_namespaces(self) -> bool:
         current = self.inspector.routing.namespace
@@ -155,6 +179,30 @@ class EntityAccess:
             child.path.removeprefix(current.path) for child in self.inspector.routing.tree.children(current, deep=False)
         ]
         return any(acl.grants_under(path) for acl in self.acls for path in children if path)
+
+
+async def _account_policies(
+    inspector: Inspector, req: CoreRequest, mount: MountInfo, alias_name: str
+) -> tuple[str, ...] | None:
+    """Return the policies of the user or AppRole that logs in with this alias, or None if there is none."""
+    # An alias can have a name that no user can have, such as "a/password" or a very long one.
+    with suppress(NotFound, InvalidRequest, UnsupportedPath, UnsupportedOperation):
+        if mount.entry.type == "approle":
+            yielder, canonical = CooperativeYield(), mount.entry.canonical_alias
+            for name in await inspector.role_names(mount, "role"):
+                if canonical(await inspector.approle_id(mount, name)) == canonical(alias_name):
+                    return await inspector.role_policies(mount, f"role/{name}", req)
+                await yielder.maybe_yield()
+        elif "users" in _role_folders(mount):
+            return await inspector.role_policies(mount, f"users/{alias_name}", req)
+    return None
+
+
+async def _unevaluated_rules(
+    inspector: Inspector, policies: tuple[str, ...], mount: MountInfo, profile: Profile | None
+) -> list[tuple[str, Rule]]:
+    rules = await inspector.templated_rules(policies + (profile.policies if profile else ()))
+    return [(policy, rule) for policy, rule in rules if depends_on_login(rule.path, mount, profile)]
 
 
 class _Holder(NamedTuple):
@@ -168,6 +216,7 @@ class _Holder(NamedTuple):
     name: str
     policies: tuple[str, ...]
     acl: ACL
+    unevaluated: Iterable[tuple[str, Rule]] = ()  # templated rules that ``acl`` may lack, with their policies
 
 
 async def _entity_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
@@ -190,7 +239,7 @@ async def _group_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
 async def _role_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
     """Yield the roles, users and groups of all auth methods, whose policies a login receives.
 
-    Users who have logged in before have an entity, which provides the values for policy templates.
+    Users and AppRoles that have logged in before have an entity, which provides the values for policy templates.
     """
     yielder = CooperativeYield()
     for mount in inspector.routing.mounts():
@@ -203,10 +252,15 @@ async def _role_holders(inspector: Inspector) -> AsyncIterator[_Holder]:
                 continue
             for name in names:
                 policies = await inspector.role_policies(mount, f"{folder}/{name}")
-                is_user = folder.rpartition("/")[2] == "users"
-                profile = await inspector.profile_by_alias(mount, name) if is_user else None
+                profile = None
+                if folder.rpartition("/")[2] == "users":
+                    profile = await inspector.profile_by_alias(mount, name)
+                elif mount.entry.type == "approle":
+                    profile = await inspector.profile_by_alias(mount, await inspector.approle_id(mount, name))
                 acl = await inspector.policy_acl(policies, profile)
-                yield _Holder(mount.point + folder, name, policies + (profile.policies if profile else ()), acl)
+                unevaluated = await _unevaluated_rules(inspector, policies, mount, profile)
+                policies += profile.policies if profile else ()
+                yield _Holder(mount.point + folder, name, policies, acl, unevaluated)
                 await yielder.maybe_yield()
 
 
@@ -253,8 +307,9 @@ async def _holders_with_access(
     namespace.
 
     Also yields those whose policies would allow it if not for a template value. They have empty ``policies``, and a
-    reason in ``why``.
+    reason in ``why``. If the value is unknown, they have the name of the policy in ``templated`` instead.
     """
+    suffix = "/" if operation in ("list", "scan") and not full_path.endswith("/") else ""
     for inspector in inspectors:
         path = full_path.removeprefix(inspector.routing.namespace.path)
         async for holder in _all_holders(inspector):
@@ -263,6 +318,11 @@ async def _holders_with_access(
                 yield _format_holder(inspector, holder) | {"policies": sorted(decision.policies)}
             elif barred := holder.acl.blocked_rule(operation, path):
                 yield _format_holder(inspector, holder) | {"policies": [], "why": barred.explain()}
+            else:
+                for policy, rule in holder.unevaluated:
+                    if operation in rule.capabilities and may_match(rule.path, path + suffix):
+                        yield _format_holder(inspector, holder) | {"policies": [], "templated": policy}
+                        break
 
 
 async def _filter_listable(req: CoreRequest, entries: list[dict[str, Any]]) -> list[dict[str, Any]]:

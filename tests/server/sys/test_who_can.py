@@ -120,3 +120,46 @@ async def test_names_that_a_filter_hides_in_lists_are_hidden_here_too(server, pe
         ).data["holders"]
     ]
     assert names == ["bob"]
+
+
+async def log_in_and_out(server, role):
+    """Log in with an AppRole, revoke the token, and return the ID of the entity."""
+    path = f"auth/approle/role/{role}"
+    body = (await server.call("read", f"{path}/role-id")).data | (await server.call("update", f"{path}/secret-id")).data
+    auth = (await server.call("update", "auth/approle/login", body, "")).auth
+    await server.call("update", "auth/token/revoke-self", token=auth["client_token"])
+    return auth["entity_id"]
+
+
+async def test_a_templated_role_is_listed_or_named_in_a_warning(server, people):
+    async def warnings(path, token=None):
+        return " ".join((await server.call("read", "sys/internal/acl/who-can", {"path": path}, token)).warnings)
+
+    metadata = f"identity.entity.aliases.{(await server.call('read', 'sys/auth/approle')).data['accessor']}.metadata"
+    rules = [f"apps/{{{{{metadata}.role_name}}}}", f"sites/{{{{{metadata}.site}}}}/db"]
+    await server.policy(
+        "service", "".join(f'path "kv-v2/data/{rule}" {{ capabilities = ["read"] }}\n' for rule in rules)
+    )
+    await server.call("update", "auth/approle/role/gitea", {"token_policies": "service"})
+    assert "auth/approle/role/gitea with the policy service" in await warnings("kv-v2/apps/gitea")
+    await log_in_and_out(server, "gitea")
+    assert await who_can(server, "kv-v2/apps/gitea") == {("auth/approle/role", "gitea")}
+    for path in ("apps/wiki", "bank", "sites/home/wifi"):
+        assert (await who_can(server, f"kv-v2/{path}"), await warnings(f"kv-v2/{path}")) == (set(), "")
+    await server.policy("helpdesk", 'path "sys/internal/acl/who-can" { capabilities = ["read", "sudo"] }')
+    # Each secret ID can name another site. The caller may not list roles, so the warning names none.
+    assert (await warnings("kv-v2/sites/home/db", await server.token(["helpdesk"]))).endswith("only at login.")
+
+
+async def test_the_secrets_of_an_entity_include_those_of_its_approle_or_have_a_warning(server, people):
+    await server.call("update", "kv-v2/data/app", {"data": {"a": "b"}})
+    await server.call("update", "auth/approle/role/another")
+    query = {"readable_by": await log_in_and_out(server, "web")}
+    response = await server.call("read", "sys/search", query)
+    assert (response.data["keys"], list(response.warnings)) == (["kv-v2/app"], [])
+    accessor = (await server.call("read", "sys/auth/github")).data["accessor"]
+    alias = {"name": "web", "mount_accessor": accessor, "canonical_id": query["readable_by"]}
+    await server.call("update", "identity/entity-alias", alias)
+    await server.call("delete", "auth/approle/role/web")
+    (warning,) = (await server.call("read", "sys/search", query)).warnings
+    assert "may be incomplete: logins at auth/approle/, auth/github/" in warning
