@@ -70,6 +70,7 @@ nav:
           - external-keys.md
       - Authentication:
           - logins.md
+          - machines.md
           - users.md
           - login-mfa.md
           - sso.md

@@ -275,6 +275,7 @@ class MachineRoutes(RouteGroup):
             "join_code": encode_join_code(machine.name, address, req.namespace.path, ca, wrapped.token),
             "mount": machine.mount.entry.path,
             "name": machine.name,
+            "wrapping_token": wrapped.token,  # the one in the code, for an agent
         }
 
 

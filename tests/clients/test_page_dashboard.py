@@ -133,7 +133,10 @@ def test_the_first_steps_stay_until_they_are_done(page, page_server, client):
     client.sys.enable_auth_method("approle")
     accessor = client.sys.list_auth_methods()["approle/"]["accessor"]
     client.write("identity/entity-alias", name="a machine is not a user", mount_accessor=accessor)
-    wait_for_steps("Allow passkeys", "Invite your first user", "Connect your first application")
+    services = "Import the secrets of a service", "Add your first machine"
+    wait_for_steps(*services, "Allow passkeys", "Invite your first user", "Connect your first application")
+    client.secrets.kv.v2.create_or_update_secret("immich", {"DB_PASSWORD": "hunter2"})
+    client.write("identity/machine", name="nas")
     turn_on_passkeys(client)
     add_user(client, "mia")
     wait_for_steps("Connect your first application")

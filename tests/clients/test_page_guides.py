@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import json
 import os
+import shlex
 import shutil
 import ssl
 import subprocess
@@ -87,107 +88,92 @@ def choose_folder(page: Browser, folder: str) -> None:
     open_guide(page, "Give a machine or CI job access")
     page.fill("Folder or secret", folder)
     page.click("Continue")
-    page.wait_for_text("The role will have this access")
+    page.wait_for_text("It will have this access")
 
 
-def test_an_agent_reads_only_the_chosen_folders(page, accessible, client, page_server, shell, tmp_path):
+def join(page: Browser, directory: Path, shell: dict[str, str]) -> None:
+    (directory / "code").write_text(code := copy(page, "Join code"))
+    assert code not in page.text
+    run(f"{copy(page, 'Join command')} <code", directory, shell)
+
+
+def log_in_as_machine(home: Path, name: str) -> hvac.Client:
+    credential = json.loads((home / f".config/caveau-machines/{name}/credential.json").read_text())
+    machine = hvac.Client(url=credential["address"])
+    machine.session.headers["Connection"] = "close"
+    machine.auth.approle.login(credential["role_id"], credential["secret_id"])
+    return machine
+
+
+def test_a_machine_is_added_joined_and_removed(page, accessible, client, shell, tmp_path):
     store_secret(client, f"{AWKWARD_NAME}/db", password="hunter2")
     store_secret(client, f"{AWKWARD_NAME}-other/db", password="matches only if * is a wildcard")
+    page.click("Machines")
     with page.as_phone():
-        page.run("location.hash = '#/setup'")
-        page.wait_for_text("Log in with SSH certificates")
-        accessible()
-        page.click("Give a machine or CI job access")
+        page.click("Add machine")
         page.fill("Folder or secret", AWKWARD_NAME)
         page.click("Add another folder")
         page.fill("Folder or secret", "reports", position=2)
         page.click("Continue")
         page.fill("Name", "nas")
-        page.click("Create role")
-        page.wait_for_text("The role nas is ready.")
-        page.wait_for_text("Start the service at boot")
+        page.click("Add machine")
+        page.wait_for_text("Start command")
         accessible()
         assert fits_the_screen(page)
-    page.choose("A JSON file")
-    for name in ("role-id", "secret-id", "agent.hcl"):
-        (tmp_path / name).write_text(copy(page, name))
-    assert (tmp_path / "secret-id").read_text() not in page.text
-    assert json.loads(run(copy(page, "Test commands"), tmp_path, shell)) == {"password": "hunter2"}
-    assert (tmp_path / "secret-id").exists()  # The agent needs it after a restart.
-    assert {(tmp_path / name).stat().st_mode & 0o777 for name in ("secret-id", "token", "secret.json")} == {0o600}
-    machine = hvac.Client(url=page_server.address, token=(tmp_path / "token").read_text())
+    join(page, tmp_path, shell)
+    assert f"-secret=secret/{AWKWARD_NAME}/db" in shlex.split(copy(page, "Start command"))
+    machine = log_in_as_machine(tmp_path, "nas")
     assert "read" in machine.sys.get_capabilities("secret/data/reports/x")["capabilities"]
     with pytest.raises(Forbidden):
         machine.adapter.get(f"v1/secret/data/{quote(AWKWARD_NAME)}-other/db")
     with pytest.raises(Forbidden):
         store_secret(machine, f"{AWKWARD_NAME}/db", password="changed")
-    machine.adapter.close()
-    page.run("window.confirm = () => true")
-    page.click("Users")
-    assert "machine-nas" in page.run("return document.querySelector('[aria-label=Machines]').innerText")
-    assert page.text.count("machine-nas") == 1
-    accessible()
-    page.click("machine-nas")
-    page.wait_for_text("reports")
 
-
-def test_a_compose_service_gets_its_secrets_from_the_unit(page, accessible, client, shell, tmp_path):
-    """Compose only resolves the service's environment, because starting it would need a Docker engine."""
-    require("docker-compose", "systemd-analyze")
-    path, password = f"blog/{AWKWARD_NAME}", f"{AWKWARD_NAME}\nB=$HOME é \\n \\"
-    choose_folder(page, "blog")
-    page.fill("Name", "blog")
-    page.click("Create role")
-    page.wait_for_text("No secret was found")
-    store_secret(client, path, DB_PASSWORD="old", **{"db-port": 1})
-    page.click("Search again")
-    page.wait_for_text("Start the service at boot")
-    accessible()
-    for name in ("role-id", "secret-id", "agent.hcl", "compose.yaml"):
-        (tmp_path / name).write_text(copy(page, name))
-    run(f"{copy(page, 'Unit command')}\nsystemd-analyze verify ./compose-blog.service", tmp_path, shell)
-    page.run("window.confirm = () => true")
     page.click("Done")
-    unit = dict(line.partition("=")[::2] for line in (tmp_path / "compose-blog.service").read_text().splitlines())
+    page.wait_for_text(" ago")
+    accessible()
+    page.click("New join code")
+    page.toggle("Revoke its earlier credentials and join codes")
+    page.click("Create code")
+    join(page, tmp_path, shell)
+    assert not machine.is_authenticated()
+    machine = log_in_as_machine(tmp_path, "nas")
+    page.click("Done")
+    page.click("Sessions and policies")
+    page.wait_for_text("Log out all sessions")
+    assert "Lost phone" not in page.text
+    page.click("nas")
+    page.wait_for_text("Start command")
+    page.click("Remove")
+    page.wait_for_text("This deletes its AppRole")
+    page.run("document.querySelector('dialog form').requestSubmit()")
+    page.wait_for_text("Rotate these secrets, which it could read")
+    assert f"secret/{AWKWARD_NAME}/db" in page.text
+    page.click("Done")
+    assert client.read("auth/approle/role/nas") is None
+    assert not machine.is_authenticated()
 
-    def environment_after_boot():
-        script = f"{unit['ExecStartPre']}\ndocker-compose config --format=json"
-        output = run(script, Path(unit["WorkingDirectory"]), shell)
-        return json.loads(output.replace("$$", "$"))["services"]["app"]["environment"]  # The output is escaped again.
 
-    assert environment_after_boot() == {"DB_PASSWORD": "old", "db_port": "1"}
-    store_secret(client, path, DB_PASSWORD=password, LD_PRELOAD="added later", **{"db-port": 12345678})
-    assert environment_after_boot() == {"DB_PASSWORD": password, "db_port": "12345678"}
-    assert (tmp_path / "secrets.env").stat().st_mode & 0o777 == 0o600
-    store_secret(client, path, **{"db-port": 1})
-    with pytest.raises(AssertionError, match="a field is missing from the secret"):
-        environment_after_boot()
-
-
-def test_a_failed_setup_leaves_nothing_behind_and_overwrites_nothing(page, client):
+def test_an_existing_approle_is_listed_and_not_overwritten(page, accessible, client):
     if "approle/" not in client.sys.list_auth_methods():
         client.sys.enable_auth_method("approle")
-    client.write("auth/approle/role/taken", token_ttl=77)
+    client.sys.create_or_update_policy("own", 'path "secret/data/own/{{identity.entity.name}}" { policy = "read" }')
+    client.write("auth/approle/role/taken", token_ttl=77, token_policies="own")
+    store_secret(client, "own/printer", password="hunter2")
+    page.click("Machines")
+    page.wait_for_text("policy own")
+    accessible()
+    page.run("location.hash = '#/secrets/secret/own/printer'")
+    page.click("Check policies")
+    page.wait_for_text("The list may be incomplete")
+    page.click("Guided setup")
+    page.wait_for_text("Log in with SSH certificates")
+    accessible()
     choose_folder(page, "printer")
     page.fill("Name", "taken")
-    page.click("Create role")
-    page.wait_for_text("The AppRole taken already exists.")
+    page.click("Add machine")
+    page.wait_for_text("machine named taken already exists")
     assert client.read("auth/approle/role/taken")["data"]["token_ttl"] == 77
-
-    page.fill("Name", "printer")
-    fail_requests(page, "POST .*/secret-id")
-    page.click("Create role")
-    page.wait_for_text("Cannot connect to the server.")
-    assert client.read("auth/approle/role/printer") is None
-    assert client.read("identity/entity/name/machine-printer") is None
-
-    fail_requests(page, "POST .*/secret-id|DELETE")
-    page.click("Create role")
-    page.wait_for_text("These changes could not be undone: the AppRole printer, the entity machine-printer.")
-    page.run("window.fetch = realFetch; window.confirm = () => true")
-    page.click("Create role")
-    page.wait_for_text("The role printer is ready.")
-    page.click("Done")
 
 
 class CiIssuer(ThreadingHTTPServer):
@@ -333,12 +319,8 @@ def test_the_configuration_works_in_a_namespace_of_a_server_with_its_own_ca(chro
 
         choose_folder(chromium, "shop")
         chromium.fill("Name", "nas")
-        chromium.click("Create role")
-        (tmp_path / "nas").mkdir()
-        for name in ("caveau-ca.pem", "role-id", "secret-id", "agent.hcl"):
-            (tmp_path / "nas" / name).write_text(copy(chromium, name))
-        assert run(copy(chromium, "Test commands"), tmp_path / "nas", shell).strip() == 'password="hunter2"'
-        chromium.run("window.confirm = () => true")
+        chromium.click("Add machine")
+        join(chromium, tmp_path, shell)
         chromium.click("Done")
 
 

@@ -21,7 +21,7 @@ export async function fetchPublicAddress(): Promise<{ address: string; api_addr?
 }
 
 /** Return the server's URL for shared links: its public address, or else the page's, unless that is loopback. */
-async function fetchPublicOrigin(): Promise<string> {
+export async function fetchPublicOrigin(): Promise<string> {
   const { address, api_addr: apiAddr } = await fetchPublicAddress();
   // A public address on loopback means a forwarded port, and `api_addr` is then an internal name.
   return address && !isLoopbackUrl(address) ? address : publicOrigin(BASE_URL, address ? "" : apiAddr);

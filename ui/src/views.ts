@@ -8,6 +8,7 @@ import { enginesView } from "./engines/view";
 import { guidesView } from "./guides/view";
 import { peopleView } from "./identity/view";
 import { importView } from "./import/view";
+import { machinesView } from "./machines/view";
 import { auditView, sealView, snapshotsView } from "./operations/views";
 import { certificatesView } from "./pki/view";
 import { policiesView } from "./policies/view";
@@ -25,6 +26,7 @@ export const VIEWS: View[] = [
   certificatesView,
   transitView,
   guidesView,
+  machinesView,
   peopleView,
   applicationsView,
   policiesView,

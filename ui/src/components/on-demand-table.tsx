@@ -4,17 +4,19 @@ import { Card } from "./card";
 import { Form } from "./form";
 import { Table } from "./table";
 import { MAX_ROWS, TruncationNotice } from "./truncation-notice";
+import { WarningList } from "./warning-list";
 
 interface Props {
   title: string;
   submitLabel: string;
   headers: string[];
   emptyText: string;
+  warnings?: string[];
   load: () => Promise<ComponentChildren[][]>;
 }
 
 /** Renders a card whose table is loaded only when the user clicks a button, for expensive queries. */
-export function OnDemandTable({ title, submitLabel, headers, emptyText, load }: Props): JSX.Element {
+export function OnDemandTable({ title, submitLabel, headers, emptyText, warnings = [], load }: Props): JSX.Element {
   const [rows, setRows] = useState<ComponentChildren[][] | null>(null);
   return (
     <Card title={title}>
@@ -26,6 +28,7 @@ export function OnDemandTable({ title, submitLabel, headers, emptyText, load }: 
       ) : (
         <Form submitLabel={submitLabel} secondary action={async () => setRows(await load())} />
       )}
+      <WarningList warnings={warnings} />
     </Card>
   );
 }

@@ -1,4 +1,4 @@
-import { AppWindow, Fingerprint, Smartphone, UserPlus } from "lucide-preact";
+import { AppWindow, Fingerprint, KeyRound, Server, Smartphone, UserPlus } from "lucide-preact";
 import type { JSX } from "preact";
 import { fetchOwnMfaStatus } from "../account/mfa-api";
 import { get, listKeys, listWithInfo } from "../api";
@@ -9,6 +9,7 @@ import { Card } from "../components/card";
 import { ListItem, type ListItemProps } from "../components/list-item";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { type Entity, isMachine } from "../identity/model";
+import { listMachines, MACHINES_ROUTE } from "../machines/machines-api";
 import { fetchPasskeyStatus } from "../passkeys/availability";
 import { mayConfigurePasskeys } from "../passkeys/setup";
 import { routeHref } from "../router";
@@ -23,6 +24,26 @@ interface Step {
 }
 
 const STEPS: Step[] = [
+  {
+    item: {
+      icon: KeyRound,
+      name: "Import the secrets of a service",
+      subtitle: "Start with its .env file.",
+      href: routeHref("import"),
+    },
+    isOptional: true,
+    check: async () => (await get<{ keys: string[] }>("sys/search?limit=1")).keys.length > 0,
+  },
+  {
+    item: {
+      icon: Server,
+      name: "Add your first machine",
+      subtitle: "Its services then get their secrets from Caveau.",
+      href: routeHref(MACHINES_ROUTE),
+    },
+    isOptional: true,
+    check: async () => (await listMachines()).machines.length > 0,
+  },
   {
     item: {
       icon: Fingerprint,

@@ -25,8 +25,7 @@ export const GUIDES: Guide[] = [
   {
     name: "machine",
     title: "Give a machine or CI job access",
-    description:
-      "Create a role that is limited to the folders you choose, and get an agent configuration or a workflow.",
+    description: "Choose the secrets that it may read, and get the commands for its host or a workflow.",
     icon: Server,
     page: lazy(async () => (await import("./machine/machine-guide")).MachineGuide),
     capabilityPath: "identity/entity-alias",

@@ -9,8 +9,8 @@ import { useQuery } from "../components/use-query";
 import { HolderChecklist, listHolders } from "../identity/holder-checklist";
 import { verbatim } from "../translation";
 import { NAME_FIELD, useChanges } from "./changes";
-import { AgentFiles } from "./machine/instructions";
-import { type AppRoleCredentials, createAppRole, machineEntity } from "./machine/machine-api";
+import { AgentFiles } from "./machine/agent-files";
+import { type AppRoleCredentials, createAppRole } from "./machine/machine-api";
 import { attachPolicy, ensureRolePolicy, type RoleRule } from "./role-access-api";
 import { useServerAccess } from "./server-access";
 
@@ -49,20 +49,16 @@ function AccessForm({ mount, role, rule, onDone }: Props & { onDone: (access: Ac
       ...groups.map((group) => ({ ...group, path: `identity/group/id/${group.id}` })),
       ...entities.map((entity) => ({ ...entity, path: `identity/entity/id/${entity.id}` })),
     ].filter(({ id }) => selected.includes(id));
-    if (machineName) {
-      const name = machineEntity(machineName);
-      holders.push({ id: "", name, path: `identity/entity/name/${name}` });
-    }
-    if (!holders.length) throw new Error("Select a group, a user or a machine, or name a new machine.");
+    if (!holders.length && !machineName) throw new Error("Select a group, a user or a machine, or name a new machine.");
     // The browser cannot report an invalid field in a collapsed section.
     if (!/^[a-z0-9_-]+$/.test(policy)) throw new Error("Use lowercase letters, digits, - and _ in the policy's name.");
     const machine = await changes.apply(async () => {
       await ensureRolePolicy(changes, policy, rule);
-      const credentials = machineName ? await createAppRole(changes, machineName, {}) : undefined;
+      const credentials = machineName ? await createAppRole(changes, machineName, policy) : undefined;
       for (const { path } of holders) await attachPolicy(changes, path, policy);
       return credentials;
     });
-    onDone({ policy, names: holders.map(({ name }) => name), machine });
+    onDone({ policy, names: [...holders.map(({ name }) => name), machineName].filter(Boolean), machine });
   };
   return (
     <QueryResult query={query}>

@@ -12,6 +12,8 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { showErrorToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
+import { machineHref, machinesOf } from "../machines/machines-api";
+import { RemoveMachineButton } from "../machines/remove-machine";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { AdministratorBadge, useAdministratorCheck } from "./administrators";
@@ -20,7 +22,7 @@ import { EntityPoliciesCard } from "./entity-policies";
 import { GrantsCard } from "./grants";
 import { LoginsCard } from "./logins";
 import { EntityMfaBadge } from "./mfa";
-import { type Entity, entityDisplayName, type Group } from "./model";
+import { type Entity, entityDisplayName, type Group, isAppRoleEntity } from "./model";
 import { OffboardButton } from "./offboard";
 import { ProfileCard } from "./profile";
 import { SessionsCard } from "./sessions";
@@ -41,25 +43,28 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
       : {};
     return {
       entity,
+      machine: (await machinesOf([entity])).get(entity.id),
       groups: (entity.group_ids ?? []).map((groupId) => [groupId, groups?.[groupId]?.name ?? groupId] as const),
       may,
       isSelf: token?.entity_id === entity.id,
     };
   }, []);
   const loaded = query.value?.entity;
+  const machine = query.value?.machine;
+  const hasUserLogin = loaded?.aliases?.length && !isAppRoleEntity(loaded);
   const isAdministrator = useAdministratorCheck([loaded && JSON.stringify(loaded)]);
   return (
     <>
-      <Breadcrumbs links={[["#/people", "Users"]]} />
+      <Breadcrumbs links={[machine ? [machineHref(machine), verbatim(machine.name)] : ["#/people", "Users"]]} />
       <QueryResult query={query}>
         {({ entity, groups, may, isSelf }) => (
           <>
             <PageTitle
-              text={verbatim(entityDisplayName(entity))}
+              text={verbatim(machine?.name ?? entityDisplayName(entity))}
               description={verbatim([entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", "))}
             >
               {isAdministrator(entity) ? <AdministratorBadge /> : null}
-              {entity.aliases?.length ? <EntityMfaBadge key={reloadCount} entity={entity} /> : null}
+              {hasUserLogin ? <EntityMfaBadge key={reloadCount} entity={entity} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </PageTitle>
             <p>
@@ -68,14 +73,16 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
             </p>
             {may(path, "update") ? (
               <>
-                <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
+                {isAppRoleEntity(entity) ? null : (
+                  <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
+                )}
                 <GrantsCard path={encodePath(path)} policies={entity.policies ?? []} onChanged={query.reload} />
               </>
             ) : isSelf ? (
               // The default policy has a read-only rule for one's own entity, which has priority over a wildcard.
               <p class="quiet">Your policies do not let you edit your own profile. Ask another administrator.</p>
             ) : null}
-            {entity.aliases?.length ? (
+            {hasUserLogin ? (
               <LoginsCard entity={entity} isSelf={isSelf} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />
             ) : null}
             <SessionsCard path={entityOperationPath(entity.id, "sessions")} reloadCount={reloadCount} />
@@ -101,7 +108,11 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                 {may(path, "update") ? (
                   <DisableButton path={encodePath(path)} entity={entity} onChanged={query.reload} />
                 ) : null}
-                {may(path, "delete") ? <OffboardButton entity={entity} /> : null}
+                {!may(path, "delete") ? null : machine ? (
+                  <RemoveMachineButton machine={machine} />
+                ) : (
+                  <OffboardButton entity={entity} />
+                )}
               </div>
             )}
           </>

@@ -1,12 +1,13 @@
 import { Users } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { get, listWithInfo } from "../api";
+import { apiRequest, listWithInfo } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
+import { WarningList } from "../components/warning-list";
 import { Select } from "../components/select";
 import { showToast } from "../components/toast";
 import type { KvMount } from "../secrets/kv";
@@ -63,11 +64,17 @@ async function listHolders(): Promise<[string, string][]> {
 }
 
 /** Fetch the names of those who can read a path. An entity and a user with the same name appear once. Null on error. */
-const fetchReaderNames = (path: string): Promise<string[] | null> =>
-  get<{ holders: { kind: string; name: string }[] }>(`${WHO_CAN_PATH}?${new URLSearchParams({ path })}`).then(
-    ({ holders }) => [
-      ...new Set(holders.map(({ kind, name }) => (/^entity$|\/users$/.test(kind) ? name : `${name} (${kind})`))),
-    ],
+const fetchReaderNames = (path: string): Promise<{ names: string[]; warnings: string[] } | null> =>
+  apiRequest<{ holders: { kind: string; name: string }[] }>(
+    "GET",
+    `${WHO_CAN_PATH}?${new URLSearchParams({ path })}`,
+  ).then(
+    ({ data: { holders }, warnings }) => ({
+      names: [
+        ...new Set(holders.map(({ kind, name }) => (/^entity$|\/users$/.test(kind) ? name : `${name} (${kind})`))),
+      ],
+      warnings,
+    }),
     () => null,
   );
 
@@ -99,7 +106,10 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
         };
         return (
           <>
-            {readers ? <p>Currently, {verbatim(readers.join(", ")) || "only administrators"} can read it.</p> : null}
+            {readers ? (
+              <p>Currently, {verbatim(readers.names.join(", ")) || "only administrators"} can read it.</p>
+            ) : null}
+            <WarningList warnings={readers?.warnings ?? []} />
             {grants.length ? (
               <ul>
                 {grants.map((grant) => (

@@ -60,3 +60,7 @@ const MACHINE_METHODS = ["approle", "aws", "azure", "gcp", "jwt", "kubernetes"];
 /** Check whether an entity logs in only through auth methods for machines and CI jobs. */
 export const isMachine = ({ aliases }: Pick<Entity, "aliases">): boolean =>
   Boolean(aliases?.length && aliases.every((alias) => MACHINE_METHODS.includes(alias.mount_type)));
+
+/** Check whether an entity logs in only with AppRoles. Unlike one that logs in with a JWT, it cannot be a person. */
+export const isAppRoleEntity = ({ aliases }: Pick<Entity, "aliases">): boolean =>
+  Boolean(aliases?.length && aliases.every((alias) => alias.mount_type === "approle"));

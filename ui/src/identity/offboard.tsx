@@ -1,6 +1,6 @@
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest } from "../api";
+import { apiRequest, type ApiResponse } from "../api";
 import { Button } from "../components/button";
 import { copyToClipboard } from "../components/clipboard";
 import { Dialog } from "../components/dialog";
@@ -12,7 +12,7 @@ import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
 import { entityOperationPath, isUserpassAlias } from "./users-api";
 
-interface OffboardReport {
+export interface OffboardReport {
   disabled_webhooks: string[];
   not_revoked: { kind: string; name: string; reason: string }[];
   readable_secrets: string[];
@@ -27,55 +27,81 @@ const KIND_LABELS: Record<string, string> = {
 };
 
 /** Return the non-empty sections of a report as pairs of heading and lines. */
-function reportSections(report: OffboardReport, warnings: string[]): [string, string[]][] {
+function reportSections(report: OffboardReport, warnings: string[], pronoun: string): [string, string[]][] {
   const remaining = report.not_revoked.map(
     ({ kind, name, reason }) => `${`${KIND_LABELS[kind] ?? kind} ${name}`.trim()}: ${reason}.`,
   );
   const sections: [string, string[]][] = [
     ["Not revoked", remaining],
-    ["Rotate these secrets, which they could read", report.readable_secrets],
+    [`Rotate these secrets, which ${pronoun} could read`, report.readable_secrets],
     ["Disabled webhooks", report.disabled_webhooks],
     ["Warnings", warnings],
   ];
   return sections.filter(([, lines]) => lines.length);
 }
 
-/** Renders a button that deletes an entity and revokes its access, and then reports what needs manual follow-up. */
+/** Renders a button that deletes an entity and revokes its access. */
 export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
-  const [confirming, setConfirming] = useState(false);
-  const [report, setReport] = useState<[string, string[]][] | null>(null);
   const name = verbatim(entityDisplayName(entity));
   const external = (entity.aliases ?? []).filter((alias) => !isUserpassAlias(alias));
-  const leave = (): void => navigate("people");
+  return (
+    <RemovalButton
+      label="Delete"
+      result={`${name} deleted.`}
+      pronoun="they"
+      nextRoute="people"
+      request={() => apiRequest<OffboardReport>("POST", entityOperationPath(entity.id, "offboard"), {})}
+    >
+      <p>
+        Delete {name}? This revokes their sessions and dynamic credentials, and disables their webhooks. You will then
+        see a list of the secrets that they could read.
+      </p>
+      <p>
+        {external.length
+          ? `${verbatim(external.map(describeAlias).join(" and "))} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
+          : `${name} will no longer be able to log in.`}
+      </p>
+      <ApplicationSessionsNotice name={name} />
+    </RemovalButton>
+  );
+}
+
+interface RemovalProps {
+  label: string;
+  /** The sentence that confirms the removal. */
+  result: string;
+  pronoun: "they" | "it";
+  nextRoute: string;
+  request: () => Promise<ApiResponse<OffboardReport>>;
+  /** The question that the user confirms. */
+  children: ComponentChildren;
+}
+
+/** Renders a button that removes a user or machine, and then reports what needs manual follow-up. */
+export function RemovalButton({ label, result, pronoun, nextRoute, request, children }: RemovalProps): JSX.Element {
+  const [confirming, setConfirming] = useState(false);
+  const [report, setReport] = useState<[string, string[]][] | null>(null);
+  const leave = (): void => navigate(nextRoute);
   const offboard = async (): Promise<void> => {
-    const { data, warnings } = await apiRequest<OffboardReport>("POST", entityOperationPath(entity.id, "offboard"), {});
-    const sections = reportSections(data, warnings);
+    const { data, warnings } = await request();
+    const sections = reportSections(data, warnings, pronoun);
     setConfirming(false);
     if (sections.length) return setReport(sections);
-    showToast(`${name} deleted.`);
+    showToast(result);
     leave();
   };
   const text = (report ?? []).map(([heading, lines]) => [`${heading}:`, ...lines].join("\n")).join("\n\n");
   return (
     <>
-      <Button label="Delete" kind="danger" onClick={() => setConfirming(true)} />
+      <Button label={label} kind="danger" onClick={() => setConfirming(true)} />
       {confirming ? (
-        <Dialog title="Delete" onClose={() => setConfirming(false)}>
-          <p>
-            Delete {name}? This revokes their sessions and dynamic credentials, and disables their webhooks. You will
-            then see a list of the secrets that they could read.
-          </p>
-          <p>
-            {external.length
-              ? `${verbatim(external.map(describeAlias).join(" and "))} can still log in and would get a new entity. To prevent this, remove the account from the external system, or disable this entity instead.`
-              : `${name} will no longer be able to log in.`}
-          </p>
-          <ApplicationSessionsNotice name={name} />
-          <Form submitLabel="Delete" danger action={offboard} onCancel={() => setConfirming(false)} />
+        <Dialog title={label} onClose={() => setConfirming(false)}>
+          {children}
+          <Form submitLabel={label} danger action={offboard} onCancel={() => setConfirming(false)} />
         </Dialog>
       ) : null}
       {report ? (
-        <Dialog title={`${name} deleted.`} onClose={leave}>
+        <Dialog title={result} onClose={leave}>
           <p>This report will not be shown again.</p>
           {report.map(([heading, lines]) => (
             <section key={heading}>

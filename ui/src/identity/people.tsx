@@ -12,6 +12,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
+import { machinesOf } from "../machines/machines-api";
 import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
@@ -38,7 +39,7 @@ function describeLogins(entity: Entity): string {
     : `Logs in as ${verbatim(entity.aliases.map(describeLogin).join(", "))}`;
 }
 
-/** Lists the users, groups and machines, and the settings for passkeys and MFA. */
+/** Lists the users, groups and CI jobs, and the settings for passkeys and MFA. */
 export function PeoplePage(): JSX.Element {
   const [adding, setAdding] = useState<"" | "person" | "entity" | "group">("");
   const query = useQuery(async () => {
@@ -51,9 +52,10 @@ export function PeoplePage(): JSX.Element {
     const sorted = Object.entries(entities.key_info ?? {})
       .map(([id, entity]) => ({ ...entity, id }))
       .sort((a, b) => entityDisplayName(a).localeCompare(entityDisplayName(b)));
+    const onMachinesPage = await machinesOf(sorted);
     return {
       users: sorted.filter((entity) => !isMachine(entity)),
-      machines: sorted.filter(isMachine),
+      machines: sorted.filter((entity) => isMachine(entity) && !onMachinesPage.has(entity.id)),
       groups,
       may,
       twoFactor,
@@ -80,7 +82,7 @@ export function PeoplePage(): JSX.Element {
   );
   return (
     <>
-      <PageTitle text="Users" description="Manage the users and machines that can log in, and what they can access.">
+      <PageTitle text="Users" description="Manage the users who can log in, and what they can access.">
         {may?.("identity/entity", "update") ? (
           <Button label="New entity" icon={Plus} onClick={() => setAdding("entity")} />
         ) : null}
@@ -128,9 +130,9 @@ export function PeoplePage(): JSX.Element {
             {machines.length ? (
               <section>
                 <div class="page-head">
-                  <h2>Machines</h2>
+                  <h2>CI jobs and other clients</h2>
                 </div>
-                <VirtualList label="Machines" items={machines}>
+                <VirtualList label="CI jobs and other clients" items={machines}>
                   {renderEntity}
                 </VirtualList>
               </section>

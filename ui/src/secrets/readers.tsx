@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
-import { get } from "../api";
+import { useState } from "preact/hooks";
+import { apiRequest } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { OnDemandTable } from "../components/on-demand-table";
 import { useQuery } from "../components/use-query";
@@ -25,7 +26,12 @@ interface Holder {
 /** Lists on demand who can read a secret according to the policies, and who has read it according to the audit log. */
 export function SecretReaders({ path }: { path: string }): JSX.Element | null {
   const may = useQuery(() => fetchCapabilities(READERS_PATH, WHO_CAN_PATH), []).value;
-  const fetchForSecret = <T,>(endpoint: string): Promise<T> => get<T>(`${endpoint}?${new URLSearchParams({ path })}`);
+  const [warnings, setWarnings] = useState<Record<string, string[]>>({});
+  const fetchForSecret = async <T,>(endpoint: string): Promise<T> => {
+    const response = await apiRequest<T>("GET", `${endpoint}?${new URLSearchParams({ path })}`);
+    setWarnings((others) => ({ ...others, [endpoint]: response.warnings }));
+    return response.data;
+  };
   return (
     <>
       {may?.(WHO_CAN_PATH, "read", "sudo") ? (
@@ -33,7 +39,8 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
           title="Who can read this?"
           submitLabel="Check policies"
           headers={["Name", "Type", "Policies and grants"]}
-          emptyText="Only root tokens can read this secret."
+          emptyText={warnings[WHO_CAN_PATH]?.length ? "Nobody was found." : "Only root tokens can read this secret."}
+          warnings={warnings[WHO_CAN_PATH]}
           load={async () =>
             (await fetchForSecret<{ holders: Holder[] }>(WHO_CAN_PATH)).holders.map((holder) => [
               holder.kind === "token" ? <code>{holder.name}</code> : verbatim(holder.name),
@@ -49,6 +56,7 @@ export function SecretReaders({ path }: { path: string }): JSX.Element | null {
           submitLabel="Search the audit log"
           headers={["User", "Last read", "Client address"]}
           emptyText="The audit log contains no reads of this secret."
+          warnings={warnings[READERS_PATH]}
           load={async () =>
             (await fetchForSecret<{ readers: Reader[] }>(READERS_PATH)).readers.map((reader) => [
               verbatim(reader.identity),

@@ -5,15 +5,16 @@ import { Field } from "../../components/field";
 import { Form } from "../../components/form";
 import { Select } from "../../components/select";
 import { describeLevel, type GrantsByPath } from "../../identity/grants-api";
+import { addMachine, type JoinCode } from "../../machines/machines-api";
 import { usePublicOrigin } from "../../origin";
 import { NAME_FIELD, useChanges } from "../changes";
-import { type AppRoleCredentials, type CiBinding, type CiPlatform, createAppRole, createCiRole } from "./machine-api";
+import { type CiBinding, type CiPlatform, createCiRole } from "./machine-api";
 
-/** The role that was created: an AppRole with its credentials, or the JWT role of a CI job. */
-export type MachineRole = { name: string } & ({ appRole: AppRoleCredentials } | { ci: CiBinding });
+/** The role that was created: a machine with its join code, or the JWT role of a CI job. */
+export type MachineRole = { name: string } & ({ code: JoinCode } | { ci: CiBinding });
 
 const CLIENTS = [
-  ["approle", "A machine or container (AppRole)"],
+  ["approle", "A machine or container"],
   ["github", "GitHub Actions"],
   ["gitlab", "GitLab CI"],
 ] as const;
@@ -50,7 +51,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
   const audience = customAudience ?? address;
   const create = async (): Promise<void> => {
     if (client === "approle") {
-      return onCreated({ name, appRole: await changes.apply(() => createAppRole(changes, name, grants)) });
+      return onCreated({ name, code: await addMachine(name, { grants }) });
     }
     // The browser cannot report an invalid field in a collapsed section, so these two are checked here. GitLab would
     // expand a variable in the audience.
@@ -62,14 +63,19 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
     onCreated({ name, ci });
   };
   return (
-    <Form action={create} submitLabel="Create role" onCancel={onBack} cancelLabel="Back">
+    <Form
+      action={create}
+      submitLabel={client === "approle" ? "Add machine" : "Create role"}
+      onCancel={onBack}
+      cancelLabel="Back"
+    >
       <Field
         label="Name"
         {...NAME_FIELD}
         autofocus
         value={name}
         onValueChange={setName}
-        hint="The name of the role, such as nas or deploy."
+        hint="The name of the machine or job, such as nas or deploy."
       />
       <Select
         label="Client"
@@ -113,7 +119,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
           </Collapsible>
         </>
       )}
-      <p>The role will have this access:</p>
+      <p>It will have this access:</p>
       <ul>
         {Object.entries(grants).map(([path, level]) => (
           <li key={path}>

@@ -3,9 +3,10 @@
 // The role has no policy. Its logins map to an entity, and the entity has grants, whose paths the server treats as
 // literal text.
 
-import { type Data, get, post, remove } from "../../api";
+import { type Data, get, hasStatus, post, remove } from "../../api";
 import { listMounts } from "../../engines/mounts";
 import type { GrantsByPath } from "../../identity/grants-api";
+import { addMachine, machinePath } from "../../machines/machines-api";
 import { type Changes, requireAbsent } from "../changes";
 
 export interface AppRoleCredentials {
@@ -25,8 +26,6 @@ export interface CiBinding {
   audience: string;
 }
 
-export const APPROLE_MOUNT = "approle";
-
 /**
  * Return the path of a CI job's JWT auth method, which is also the name of its entity.
  *
@@ -34,8 +33,6 @@ export const APPROLE_MOUNT = "approle";
  * repository, such as for staging and production, would otherwise share their grants.
  */
 export const ciMount = (name: string): string => `ci-${name}`;
-
-export const machineEntity = (name: string): string => `machine-${name}`;
 
 /** Create an entity with grants, and make it the entity of the logins with this alias name at an auth mount. */
 async function createEntity(
@@ -56,17 +53,19 @@ async function createEntity(
   await post("identity/entity-alias", { name: alias, canonical_id: id, mount_accessor: accessor });
 }
 
-/** Create an AppRole with the grants, and return its credentials. The auth method is enabled if necessary. */
-export async function createAppRole(changes: Changes, name: string, grants: GrantsByPath): Promise<AppRoleCredentials> {
-  if (!(await listMounts("auth", "approle")).some(({ path }) => path === `${APPROLE_MOUNT}/`)) {
-    await post(`sys/auth/${APPROLE_MOUNT}`, { type: "approle" }); // never undone, because others may start to use it
-  }
-  const path = `auth/${APPROLE_MOUNT}/role/${name}`;
-  await changes.create(`the AppRole ${name}`, path, { token_ttl: "1h", token_max_ttl: "24h" });
-  const { role_id: roleId } = await get<{ role_id: string }>(`${path}/role-id`);
-  await createEntity(changes, machineEntity(name), grants, APPROLE_MOUNT, roleId);
-  const { secret_id: secretId } = await post<{ secret_id: string }>(`${path}/secret-id`);
-  return { roleId, secretId };
+/** Create a machine with a policy, and redeem its join code for the credentials that an agent needs. */
+export async function createAppRole(changes: Changes, name: string, policy: string): Promise<AppRoleCredentials> {
+  await requireAbsent(machinePath(name), `The machine ${name}`); // or a rollback could remove that one
+  const { wrapping_token: token } = await changes.make(
+    `the machine ${name}`,
+    () => addMachine(name, { policies: [policy] }),
+    () =>
+      post(`${machinePath(name)}/remove`).catch((error: unknown) => {
+        if (!hasStatus(error, 404)) throw error;
+      }),
+  );
+  const credential = await post<{ role_id: string; secret_id: string }>("sys/wrapping/unwrap", { token });
+  return { roleId: credential.role_id, secretId: credential.secret_id };
 }
 
 /** Return the settings of a JWT role that accepts only the tokens that `binding` describes. */

@@ -7,16 +7,19 @@ import { QueryResult } from "../../components/query-result";
 import { Steps } from "../../components/steps";
 import { useQuery } from "../../components/use-query";
 import type { GrantsByPath } from "../../identity/grants-api";
+import { JoinCommands, RunCommand } from "../../machines/commands";
+import { machineHref } from "../../machines/machines-api";
 import { listKvMounts, toKvMount } from "../../secrets/kv";
+import { verbatim } from "../../translation";
 import { DoneButton } from "../done-button";
 import { AccessForm, NEW_GRANT } from "./access-form";
-import { Instructions } from "./instructions";
+import { CiInstructions } from "./ci-instructions";
 import { LoginForm, type MachineRole } from "./login-form";
 
 const STEPS = [
   ["Access", "Choose the folders that the client may use."],
-  ["Role", "The role defines how the client logs in."],
-  ["Connect", "Copy the configuration, and test it."],
+  ["Client", "Name the machine or CI job."],
+  ["Connect", "Copy the commands or the workflow."],
 ] as const;
 
 /** Guides the user through giving a machine or CI job access to KV secrets. */
@@ -36,12 +39,19 @@ export function MachineGuide(): JSX.Element {
                 <AccessForm kvs={kvs} drafts={drafts} onChange={setDrafts} onDone={setGrants} />
               </Card>
             ) : !role ? (
-              <Card title="Create a role">
+              <Card title="Name the client">
                 <LoginForm grants={grants} onBack={() => setGrants(null)} onCreated={setRole} />
               </Card>
+            ) : "code" in role ? (
+              <Card title="Connect the machine">
+                <p role="status">The machine {verbatim(role.name)} is ready.</p>
+                <JoinCommands code={role.code} />
+                <RunCommand name={role.name} grants={grants} />
+                <DoneButton href={machineHref(role.code)} />
+              </Card>
             ) : (
-              <Card title={"appRole" in role ? "Connect the machine" : "Connect the CI job"}>
-                <Instructions role={role} grants={grants} kvs={kvs} />
+              <Card title="Connect the CI job">
+                <CiInstructions role={role} grants={grants} kvs={kvs} />
                 <DoneButton />
               </Card>
             )}

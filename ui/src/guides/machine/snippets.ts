@@ -10,36 +10,12 @@ export interface ExampleSecret {
   /** The path to read, such as secret/data/shop/db. */
   apiPath: string;
   versioned: boolean;
-  /** If set, an agent writes these fields to ENV_FILE instead of writing the whole secret as JSON. */
-  envFields?: string[];
 }
 
 const SECRET_FILE = "secret.json";
-export const ENV_FILE = "secrets.env";
 
 const indent = (text: string, spaces: number): string => text.replace(/^/gm, " ".repeat(spaces));
 const joinLines = (...lines: (string | false)[]): string => lines.filter(Boolean).join("\n");
-
-const destination = ({ envFields }: ExampleSecret): string => (envFields ? ENV_FILE : SECRET_FILE);
-
-/**
- * Return an HCL heredoc with a template that writes fields with the quoting rules of Docker Compose.
- *
- * It names each field, so that a user who may edit the secret cannot add a variable such as LD_PRELOAD later.
- */
-function envTemplate(apiPath: string, data: string, fields: string[]): string {
-  const line = (field: string): string =>
-    `${field.replace(/[^\w.]|^$/g, "_")}={{ template "quoted" index ${data} ${quoteHcl(field)} }}`;
-  return String.raw`<<EOF
-{{ define "quoted" -}}
-{{ if eq (toJSON .) "null" }}{{ sprig_fail "a field is missing from the secret" }}{{ end -}}
-"{{ print . | regexReplaceAll "[\\\\\"$]" "\\$0" }}"
-{{- end -}}
-{{ with secret ${quoteHcl(apiPath)} -}}
-${fields.map(line).join("\n")}
-{{- end }}
-EOF`;
-}
 
 /** Return the configuration of an agent that logs in with an AppRole, and writes its token and `secret` to files. */
 export function agentConfig({ address, namespace, caCertificate }: ServerAccess, secret?: ExampleSecret): string {
@@ -75,13 +51,11 @@ auto_auth {
   // The path is quoted twice: as a string of the template language, which has JSON's escapes, and then as HCL.
   const fields = secret.versioned ? ".Data.data" : ".Data";
   const template = `{{ with secret ${JSON.stringify(secret.apiPath)} }}{{ ${fields} | toJSONPretty }}{{ end }}`;
-  // The systemd unit should fail with the reason, and not wait for its timeout.
-  const exitOnError = secret.envFields ? "\ntemplate_config {\n  exit_on_retry_failure = true\n}\n" : "";
-  return `${login}${exitOnError}
+  return `${login}
 template {
-  destination = "${destination(secret)}"
+  destination = "${SECRET_FILE}"
   perms       = "0600"
-  contents    = ${secret.envFields ? envTemplate(secret.apiPath, fields, secret.envFields) : quoteHcl(template)}
+  contents    = ${quoteHcl(template)}
 }
 `;
 }
@@ -91,7 +65,7 @@ export const agentTestCommands = (secret?: ExampleSecret): string =>
   joinLines(
     "chmod 600 secret-id",
     "caveau agent -config=agent.hcl -exit-after-auth",
-    secret ? `cat ${destination(secret)}` : "ls -l token",
+    secret ? `cat ${SECRET_FILE}` : "ls -l token",
   );
 
 /**

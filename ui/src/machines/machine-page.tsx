@@ -1,0 +1,100 @@
+import { KeyRound } from "lucide-preact";
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Breadcrumbs } from "../components/breadcrumbs";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { Checkbox } from "../components/checkbox";
+import { DescriptionList } from "../components/description-list";
+import { DialogButton } from "../components/dialog-button";
+import { Form } from "../components/form";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { RelativeTime } from "../components/relative-time";
+import { useQuery } from "../components/use-query";
+import { GrantsCard } from "../identity/grants";
+import { routeHref } from "../router";
+import { verbatim } from "../translation";
+import { JoinCommands, RunCommand } from "./commands";
+import { createJoinCode, fetchMachine, type JoinCode, type Machine, machinePath, MACHINES_ROUTE } from "./machines-api";
+import { RemoveMachineButton } from "./remove-machine";
+
+/** Shows a machine's access and commands. `path` is its auth method and its name, such as approle/nas. */
+export function MachinePage({ path }: { path: string }): JSX.Element {
+  const nameStart = path.lastIndexOf("/") + 1;
+  const [mount, name] = [path.slice(0, nameStart), path.slice(nameStart)];
+  const [codePath, removePath] = [`${machinePath(name)}/join-code`, `${machinePath(name)}/remove`];
+  const query = useQuery(
+    () => Promise.all([fetchMachine({ mount, name }), fetchCapabilities(codePath, removePath)]),
+    [],
+  );
+  return (
+    <>
+      <Breadcrumbs links={[[routeHref(MACHINES_ROUTE), "Machines"]]} />
+      <QueryResult query={query}>
+        {([machine, may]) => (
+          <>
+            <PageTitle text={verbatim(machine.name)}>
+              {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
+              {may(codePath, "update") ? (
+                <DialogButton label="New join code" icon={KeyRound}>
+                  {(close) => <NewCodeForm machine={machine} onClose={close} />}
+                </DialogButton>
+              ) : null}
+            </PageTitle>
+            <DescriptionList
+              items={[
+                ["Last login", machine.last_login ? <RelativeTime time={machine.last_login} /> : "None recorded"],
+                ["AppRole", <code>{`auth/${machine.mount}role/${machine.name}`}</code>],
+                ["Policies", machine.policies.length ? verbatim(machine.policies.join(", ")) : null],
+                ["Groups", machine.groups.length ? verbatim(machine.groups.join(", ")) : null],
+              ]}
+            />
+            {machine.incomplete ? <p>It may have more access, which you do not have permission to see.</p> : null}
+            {machine.entity_id ? (
+              <GrantsCard
+                path={`identity/entity/id/${machine.entity_id}`}
+                policies={machine.policies}
+                onChanged={query.reload}
+              />
+            ) : null}
+            <Card title="Start a service">
+              <RunCommand name={machine.name} grants={machine.grants} />
+            </Card>
+            <div class="buttons">
+              {machine.entity_id ? (
+                <a class="button" href={routeHref("entity", machine.entity_id)}>
+                  Sessions and policies
+                </a>
+              ) : null}
+              {may(removePath, "update") ? <RemoveMachineButton machine={machine} /> : null}
+            </div>
+          </>
+        )}
+      </QueryResult>
+    </>
+  );
+}
+
+function NewCodeForm({ machine, onClose }: { machine: Machine; onClose: () => void }): JSX.Element {
+  const [revoke, setRevoke] = useState(false);
+  const [code, setCode] = useState<JoinCode | null>(null);
+  return code ? (
+    <>
+      <JoinCommands code={code} />
+      <Button label="Done" kind="main" onClick={onClose} />
+    </>
+  ) : (
+    <Form
+      submitLabel="Create code"
+      danger={revoke}
+      action={async () => setCode(await createJoinCode(machine, revoke))}
+      onCancel={onClose}
+    >
+      <p>A host that has already joined keeps its access, unless you revoke it.</p>
+      <Checkbox label="Revoke its earlier credentials and join codes" checked={revoke} onChange={setRevoke} />
+    </Form>
+  );
+}

@@ -1,0 +1,70 @@
+// The server's routes for machines, which the CLI uses too. Every AppRole is a machine.
+
+import { apiRequest, encodePath, get, hasStatus, nullOnClientError, post } from "../api";
+import type { GrantsByPath } from "../identity/grants-api";
+import { type Entity, isAppRoleEntity } from "../identity/model";
+import { fetchPublicOrigin } from "../origin";
+import { routeHref } from "../router";
+
+export const MACHINES_PATH = "identity/machine";
+export const MACHINES_ROUTE = "machines";
+
+export interface MachineName {
+  name: string;
+  /** The path of the auth method, such as approle/. */
+  mount: string;
+}
+
+export interface Machine extends MachineName {
+  /** Empty if another tool has created the role, and it has not logged in yet. */
+  entity_id: string;
+  disabled: boolean;
+  grants: GrantsByPath;
+  groups: string[];
+  policies: string[];
+  /** Whether the user may not see all of its access. */
+  incomplete: boolean;
+  last_login: string | null;
+}
+
+export interface JoinCode extends MachineName {
+  address: string;
+  expire_time: string;
+  join_code: string;
+  wrapping_token: string;
+}
+
+export const machinePath = (name: string): string => `${MACHINES_PATH}/${encodePath(name)}`;
+
+export const machineHref = ({ mount, name }: MachineName): string => routeHref(MACHINES_ROUTE, mount + name);
+
+export async function listMachines(): Promise<{ machines: Machine[]; warnings: string[] }> {
+  const { data, warnings } = await apiRequest<{ machines: Machine[] }>("GET", MACHINES_PATH);
+  return { machines: data.machines, warnings };
+}
+
+/** Return the visible machines by entity ID, for those of `entities` that log in only with an AppRole. */
+export async function machinesOf(entities: Entity[]): Promise<Map<string, Machine>> {
+  const ids = new Set(entities.filter(isAppRoleEntity).map(({ id }) => id));
+  const machines = ids.size ? ((await nullOnClientError(listMachines()))?.machines ?? []) : [];
+  return new Map(machines.filter(({ entity_id: id }) => ids.has(id)).map((machine) => [machine.entity_id, machine]));
+}
+
+export const fetchMachine = ({ mount, name }: MachineName): Promise<Machine> =>
+  get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`);
+
+/** Create a machine in one transaction. The AppRole auth method is enabled if necessary. */
+export async function addMachine(
+  name: string,
+  access: { grants: GrantsByPath } | { policies: string[] },
+): Promise<JoinCode> {
+  const body = { name, ...access, address: await fetchPublicOrigin() };
+  return post<JoinCode>(MACHINES_PATH, body).catch(async (error: unknown) => {
+    if (!hasStatus(error, 404)) throw error;
+    await post("sys/auth/approle", { type: "approle" });
+    return post<JoinCode>(MACHINES_PATH, body);
+  });
+}
+
+export const createJoinCode = async ({ mount, name }: MachineName, revoke: boolean): Promise<JoinCode> =>
+  post<JoinCode>(`${machinePath(name)}/join-code`, { mount, revoke, address: await fetchPublicOrigin() });

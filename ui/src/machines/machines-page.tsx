@@ -1,0 +1,80 @@
+import { Plus, Server } from "lucide-preact";
+import type { JSX } from "preact";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { EmptyState } from "../components/empty-state";
+import { ListItem } from "../components/list-item";
+import { PageTitle } from "../components/page-title";
+import { QueryResult } from "../components/query-result";
+import { RelativeTime } from "../components/relative-time";
+import { useQuery } from "../components/use-query";
+import { WarningList } from "../components/warning-list";
+import { GUIDES_ROUTE } from "../guides/guide";
+import { routeHref } from "../router";
+import { verbatim } from "../translation";
+import { listMachines, type Machine, machineHref, MACHINES_PATH } from "./machines-api";
+import "./machines.css";
+
+function describeAccess({ grants, policies, groups, incomplete }: Machine): string {
+  const items = [
+    ...Object.entries(grants).map(([path, level]) => verbatim(path) + (level === "reader" ? "" : ` (${level})`)),
+    ...policies.map((name) => `policy ${verbatim(name)}`),
+    ...groups.map((name) => `group ${verbatim(name)}`),
+  ];
+  return (items.join(", ") || "No access") + (incomplete ? " (may be incomplete)" : "");
+}
+
+/** Lists all AppRoles with their access and last login. */
+export function MachinesPage(): JSX.Element {
+  const query = useQuery(listMachines, []);
+  const may = useQuery(() => fetchCapabilities(MACHINES_PATH), []).value;
+  const addButton = may?.(MACHINES_PATH, "update") ? (
+    <a class="button main" href={routeHref(GUIDES_ROUTE, "machine")}>
+      <Plus aria-hidden="true" />
+      Add machine
+    </a>
+  ) : null;
+  return (
+    <>
+      <PageTitle text="Machines" description="The hosts whose services get their secrets from Caveau.">
+        {query.value?.machines.length ? addButton : null}
+      </PageTitle>
+      <QueryResult query={query}>
+        {({ machines, warnings }) => (
+          <>
+            <WarningList warnings={warnings} />
+            {machines.length ? (
+              <ul class="list machines" aria-label="Machines">
+                {machines.map((machine) => (
+                  <ListItem
+                    key={machine.mount + machine.name}
+                    icon={Server}
+                    name={machine.mount === "approle/" ? machine.name : `${machine.name} (${machine.mount})`}
+                    href={machineHref(machine)}
+                    subtitle={
+                      <>
+                        {describeAccess(machine)}
+                        <br />
+                        Last login: {machine.last_login ? <RelativeTime time={machine.last_login} /> : "none recorded"}
+                      </>
+                    }
+                  >
+                    {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
+                  </ListItem>
+                ))}
+              </ul>
+            ) : (
+              <EmptyState
+                icon={Server}
+                title="No machines yet"
+                text="Add the host that runs your services, and choose the secrets that it may read."
+              >
+                {addButton}
+              </EmptyState>
+            )}
+          </>
+        )}
+      </QueryResult>
+    </>
+  );
+}
