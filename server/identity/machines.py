@@ -30,7 +30,7 @@ from .credentials import CredentialRevoker, Event
 from .join_codes import ServerCa, encode_join_code
 from .offboarding import readable_secrets
 from .records import Entity
-from .sessions import Scope, Sessions
+from .sessions import REVOKE_PATH, Scope, Sessions
 from .store import IdentityStore
 
 _NAME_PATTERN: Final = re.compile(r"\w(?:[\w.-]{0,62}\w)?", re.ASCII)
@@ -256,6 +256,8 @@ class MachineRoutes(RouteGroup):
         # An entity with other aliases may be a user, whose other sessions must stay valid.
         mounts = {machine.mount.entry.accessor} if len(machine.entity.aliases) > 1 else None
         revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, machine.entity, mounts)
+        if revoked.keeps_batch:  # The caller would otherwise believe that the old host is locked out.
+            raise PermissionDenied(hint=f"this request requires the capability update for {REVOKE_PATH}")
         return revoked.sessions, revoked.warnings
 
     async def _issue_code(self, req: CoreRequest, machine: _Machine, p: CodeParams) -> dict[str, Any]:

@@ -119,6 +119,13 @@ async def test_a_denied_revocation_changes_nothing(server, action, path):
     assert await session(server, credential)
 
 
+async def test_a_revocation_that_would_leave_batch_tokens_is_denied(server):
+    await add(server)
+    desk = await token_without(server, "auth/token/revoke-accessor")
+    with pytest.raises(PermissionDenied):
+        await server.call("update", f"{NAS}/join-code", {"revoke": True}, desk)
+
+
 async def test_a_new_code_revokes_the_old_credentials_only_on_request(server):
     old = await redeem(server, await add(server))
     unused = await server.call("update", f"{NAS}/join-code")
