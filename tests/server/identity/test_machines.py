@@ -205,7 +205,10 @@ async def test_removing_ends_all_access_and_lists_the_secrets_to_rotate(server, 
     with pytest.raises(NotFound, match="no machine named nas"):
         await server.call("update", f"{NAS}/remove")
     await add(server)  # The name is free again, and the old host gains nothing from that.
-    assert not await server.alive(token)
+    await server.reap()
+    for path in ("kv/immich", "auth/token/lookup-self"):
+        with pytest.raises(PermissionDenied):
+            await server.call("read", path, token=token)
     with pytest.raises(CaveauError, match="invalid role or secret ID"):
         await session(server, credential)
 
