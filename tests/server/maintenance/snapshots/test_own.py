@@ -1,0 +1,44 @@
+"""The snapshot that a single Raft node keeps for itself. tests/corruption/test_own_copy.py uses real processes."""
+
+import asyncio
+
+import aiohttp
+import pytest
+from caveau.tests.simulation.servers import Node
+from caveau.tests.support.waiting import eventually
+
+pytestmark = pytest.mark.simulated
+
+
+@pytest.fixture
+async def node(tmp_path, monkeypatch):
+    monkeypatch.setattr("caveau.framework.host.memory.tune_gc", lambda: None)
+    monkeypatch.setattr("caveau.server.process.process.print_line", lambda *_: None)
+    async with aiohttp.ClientSession() as session:
+        node = Node(tmp_path / "a", 8200, session)
+        await node.start()
+        keys = await node.write("sys/init", secret_shares=1, secret_threshold=1)
+        node.token = keys["root_token"]
+        await node.write("sys/unseal", key=keys["keys"][0])
+        yield node
+        await node.stop()
+
+
+@pytest.mark.parametrize("is_damaged", [False, True])
+async def test_an_older_snapshot_is_deleted_only_if_the_new_one_is_intact(node, tmp_path, is_damaged):
+    schedules, older = node._process.core.schedules, node.home / "data/own-snapshot/older.snap"
+    own, schedules.own = schedules.own, None  # The test decides when it runs.
+    settings = {"storage_type": "local", "path_prefix": str(tmp_path / "out"), "interval": "24h"}
+    await node.write("sys/storage/raft/snapshot-auto/config/daily", **settings)
+    await eventually(lambda: schedules.statuses["daily"].ended)
+
+    def prepare():
+        (new,) = (tmp_path / "out").iterdir()
+        older.parent.mkdir(exist_ok=True)
+        older.write_bytes(new.read_bytes())
+        if is_damaged:
+            new.write_bytes(new.read_bytes()[::-1])
+
+    await asyncio.to_thread(prepare)
+    await own._tidy()
+    assert await asyncio.to_thread(older.exists) == is_damaged
