@@ -163,6 +163,10 @@ class Intents(Folder[IntentEntry]):
         pending = [entry async for _, entry in self.items(self._store) if not self._is_in_flight(entry)]
         return sorted(pending, key=lambda entry: entry.time)
 
+    async def describe_all(self) -> dict[str, dict[str, Any]]:
+        """Like ``all``, but by ID and without the details."""
+        return {entry.id: entry.describe() for entry in await self.all()}
+
     async def recover(self, id_: str) -> None:
         """Recover an intent now. Raises RecoveryFailed, and InvalidRequest if there is none that can be recovered."""
         entry = await self.get(self._store, id_)

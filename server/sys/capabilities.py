@@ -7,7 +7,7 @@ from typing import Annotated
 from ...framework import Field, Params, Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ..access.logins.token_lookup import TokenLookup
+from ..access.logins.token_lookup import RedactedTokenLookup
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
 from ..mounts.route_groups import RouteGroup
@@ -28,7 +28,7 @@ class AccessorPathsParams(PathsParams):
 
 class CapabilityRoutes(RouteGroup):
     inspector: Inspector
-    tokens: TokenLookup
+    tokens: RedactedTokenLookup
 
     @update("capabilities", writes=False, in_namespaces=True, node="any")
     async def capabilities(self, req: CoreRequest, p: TokenPathsParams) -> Response:

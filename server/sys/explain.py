@@ -9,7 +9,7 @@ from typing import Annotated, Any
 from ...framework import Field, Params, Response, update
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS
-from ..access.logins.token_lookup import TokenLookup
+from ..access.logins.token_lookup import RedactedTokenLookup
 from ..access.policy import Decision
 from ..access.policy.merged_rule import OPERATIONS
 from ..access.requests.request import CoreRequest
@@ -39,7 +39,7 @@ class ExplainRoutes(RouteGroup):
     """Explains policy decisions to operators. A client whose request is denied never gets such an explanation."""
 
     inspector: Inspector
-    tokens: TokenLookup
+    tokens: RedactedTokenLookup
 
     @update("internal/acl/explain", writes=False, sudo=True, in_namespaces=True, node="any")
     async def explain(self, req: CoreRequest, p: ExplainParams) -> Response:

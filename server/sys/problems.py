@@ -11,14 +11,14 @@ from typing import Any
 from ...framework import NoParams, delete, read, update
 from ...framework.clock import rfc3339
 from ..access.requests.request import CoreRequest
-from ..config import ServerConfig
 from ..maintenance.problems import ProblemReports
 from ..mounts.route_groups import RouteGroup
 
 
 class ProblemRoutes(RouteGroup):
     reports: ProblemReports
-    config: Callable[[], ServerConfig]
+    sends_notifications: Callable[[], bool]
+    sends_heartbeat: Callable[[], bool]
     trust_system_time: Callable[[CoreRequest], float]
     clear_lost_writes: Callable[[], Awaitable[None]]
 
@@ -27,8 +27,8 @@ class ProblemRoutes(RouteGroup):
         """Show the current problems of this node, each with its cause, when it began, and what to do. Also show
         whether it sends notifications and a heartbeat.
         """
-        notify = self.config().notify
-        return self.reports.listing() | {"notifications": bool(notify.urls), "heartbeat": bool(notify.heartbeat_url)}
+        channels = {"notifications": self.sends_notifications(), "heartbeat": self.sends_heartbeat()}
+        return self.reports.listing() | channels
 
     @read("problems/active-node", sudo=True, node="active", denies_limited_tokens=True)
     async def read_problems_of_active_node(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:

@@ -113,9 +113,9 @@ def _oidc(s: Scope) -> _ByField:
 
 
 def _token_inspection(s: Scope) -> _ByField:
-    from ..access.logins.token_lookup import TokenLookup
+    from ..access.logins.token_lookup import RedactedTokenLookup
 
-    return {"inspector": inspector(s), "tokens": TokenLookup(s.tenant.routing, s.tenant.tokens)}
+    return {"inspector": inspector(s), "tokens": RedactedTokenLookup(s.tenant.routing, s.tenant.tokens)}
 
 
 def _webhooks(s: Scope) -> _ByField:
@@ -153,7 +153,11 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "shares_database": s.core.ha is not None and s.core.seal.storage_type == "postgresql",
     },
     "HostRoutes": lambda s: {"area": s.area(VERSIONS_KEY), "config": lambda: s.core.config},
-    "IntentRoutes": lambda s: {"intents": s.tenant.intents},
+    "IntentRoutes": lambda s: {
+        "describe_intents": s.tenant.intents.describe_all,
+        "recover_now": s.tenant.intents.recover,
+        "discard": s.tenant.intents.discard,
+    },
     "InternalRoutes": lambda s: {"inspector": inspector(s), "keep_deleted_for": lambda: s.core.config.keep_deleted_for},
     "LoggerRoutes": lambda s: {"must_close_streams": lambda: s.core.stopping or s.core.tenant is not s.tenant},
     "MethodRoutes": lambda s: {
@@ -173,7 +177,8 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
     "OpenApiRoutes": lambda s: {"inspector": inspector(s)},
     "ProblemRoutes": lambda s: {
         "reports": s.core.problem_reports,
-        "config": lambda: s.core.config,
+        "sends_notifications": lambda: bool(s.core.config.notify.urls),
+        "sends_heartbeat": lambda: bool(s.core.config.notify.heartbeat_url),
         "trust_system_time": lambda req: s.core.timekeeper.confirm(root_view(req)),
         "clear_lost_writes": s.core.storage_monitor.acknowledge_lost_writes,
     },

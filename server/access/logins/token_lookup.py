@@ -11,7 +11,7 @@ from ..tokens.tokens import TokenEntry, TokenStore
 
 
 class TokenLookup:
-    """Read-only access to tokens, which handlers outside the kernel may have."""
+    """Read-only access to whole tokens, for the kernel."""
 
     def __init__(self, routing: Routing, tokens: TokenStore) -> None:
         self._routing = routing
@@ -60,3 +60,17 @@ class TokenLookup:
         if not is_allowed_in_namespace(req, namespace):
             raise PermissionDenied(hint=f"the token belongs to {namespace}, where your policies do not allow this")
         return entry
+
+
+class RedactedTokenLookup:
+    """The lookups for handlers outside the kernel. They omit ``internal``, which may hold a login's password."""
+
+    def __init__(self, routing: Routing, tokens: TokenStore) -> None:
+        self._lookup = TokenLookup(routing, tokens)
+
+    async def by_accessor(self, req: CoreRequest, accessor: str) -> TokenEntry:
+        return (await self._lookup.by_accessor(req, accessor))._replace(internal={})
+
+    async def related(self, req: CoreRequest, text: str) -> TokenEntry | None:
+        entry = await self._lookup.related(req, text)
+        return entry and entry._replace(internal={})

@@ -13,14 +13,20 @@ from caveau.server.access.requests.subrequests import Subrequests
 from caveau.server.identity.mfa.methods import MethodRoutes
 from caveau.server.identity.oidc import OidcRoutes
 from caveau.server.mounts.route_groups import GroupEntry, load_group, route_group
+from caveau.server.sys.capabilities import CapabilityRoutes
 from caveau.server.sys.counters import CounterRoutes
 from caveau.server.sys.features import FeatureRoutes
+from caveau.server.sys.intents import IntentRoutes
+from caveau.server.sys.problems import ProblemRoutes
 from caveau.server.sys.who_can import WhoCanRoutes
 from caveau.server.wiring.scope import Scope
 from caveau.server.wiring.services import services_of
 
 ADMIN = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'
 ROUTES = {
+    CapabilityRoutes: ("update", "sys/capabilities-self", "capabilities_self"),
+    IntentRoutes: ("list", "sys/intents", "list_intents"),
+    ProblemRoutes: ("read", "sys/problems", "read_problems"),
     FeatureRoutes: ("read", "sys/experiments", "experiments"),
     CounterRoutes: ("read", "sys/internal/counters/tokens", "count_tokens"),
     WhoCanRoutes: ("read", "sys/internal/acl/who-can", "who_can"),
@@ -95,7 +101,7 @@ async def test_the_inspector_reveals_no_engine_and_no_secret(server, run_planted
     await run_planted(WhoCanRoutes, look)
 
 
-async def test_the_inspector_reveals_no_private_data_of_a_login(server, run_planted):
+async def test_no_lookup_reveals_the_private_data_of_a_login(server, run_planted):
     """Some auth methods keep the password there, to check it again at a renewal."""
     await server.call("update", "sys/auth/people", {"type": "userpass"})
     await server.call("update", "auth/people/users/ann", {"password": "x"})
@@ -105,7 +111,28 @@ async def test_the_inspector_reveals_no_private_data_of_a_login(server, run_plan
     async def look(self, req, p):
         assert {name: token.internal async for name, token in self.inspector.tokens()}[auth["accessor"]] == {}
 
+    async def look_up(self, req, p):
+        assert (await self.tokens.by_accessor(req, auth["accessor"])).internal == {}
+        assert (await self.tokens.related(req, auth["client_token"])).internal == {}
+
     await run_planted(WhoCanRoutes, look)
+    await run_planted(CapabilityRoutes, look_up)
+
+
+async def test_the_list_of_problems_cannot_read_the_configuration(run_planted):
+    async def planted(self, req, p):
+        self.config()
+
+    with pytest.raises(AttributeError, match="config"):
+        await run_planted(ProblemRoutes, planted)
+
+
+async def test_the_list_of_intents_cannot_redirect_its_store(run_planted):
+    async def planted(self, req, p):
+        self.intents.path = "sys/token/id/"
+
+    with pytest.raises(AttributeError, match="intents"):
+        await run_planted(IntentRoutes, planted)
 
 
 async def test_a_subrequest_does_not_hand_over_the_mount(run_planted):
