@@ -1,6 +1,6 @@
 """Random sequences of operations never break the four access rules.
 
-``CAVEAU_MODEL_SECONDS`` and ``CAVEAU_MODEL_SEED`` set the duration and the seed of the long test.
+The long test derives its seeds from ``CAVEAU_MODEL_SEED``.
 """
 
 from __future__ import annotations
@@ -11,8 +11,6 @@ import pytest
 from caveau.tests.access_model.adversary import TACTICS
 from caveau.tests.access_model.machine import Search
 from caveau.tests.access_model.run import describe, replay
-
-_SECONDS = float(os.environ.get("CAVEAU_MODEL_SECONDS", "60"))
 
 
 def _assert_no_violations(search):
@@ -67,9 +65,9 @@ def test_replacing_and_removing_a_machine_keeps_the_rules(tactic):
 
 @pytest.mark.long
 @pytest.mark.slow
-@pytest.mark.timeout(_SECONDS + 600)
-def test_many_sequences_keep_the_rules():
+@pytest.mark.parametrize("number", range(8))
+def test_many_sequences_keep_the_rules(number):
     search = Search()
-    search.explore_for(os.environ.get("CAVEAU_MODEL_SEED", "1"), _SECONDS)
+    search.explore(f"{os.environ.get('CAVEAU_MODEL_SEED', '1')}.{number}", runs=25)
     print(dict(search.counts))
     _assert_no_violations(search)
