@@ -18,6 +18,8 @@ os.environ["CAVEAU_TRY_SETTINGS"] = "loopback"  # Tests save settings with made-
 import caveau.tests.support.quick_passwords  # noqa: F401 - importing it is enough
 import pytest
 from blockbuster import BlockBuster
+from caveau.tests.support import forked_commands
+from caveau.tests.support.forked import start_helpers_with
 from caveau.tests.support.postgresql import Cluster, cluster
 from caveau.tests.support.rabbitmq import RabbitMq, rabbitmq_node
 from caveau.tests.support.steps import step_limit  # noqa: F401 - a fixture
@@ -150,6 +152,12 @@ def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
 def _default_log_level() -> None:
     """A server in this process sets the level, which would hide messages from the tests of a later file."""
     logging.getLogger("caveau").setLevel(logging.NOTSET)
+
+
+@pytest.fixture(scope="module", autouse=True)
+def _forked_helpers(request: pytest.FixtureRequest) -> None:
+    is_heavy = any(map(request.node.get_closest_marker, ("heavy", "timing")))
+    start_helpers_with(str(forked_commands.directory() / "forked-python") if is_heavy else "")
 
 
 @pytest.fixture(scope="session")

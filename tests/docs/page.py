@@ -32,6 +32,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Self
 
+from caveau.tests.support import forked_commands
 from caveau.tests.support.forked import Forked
 from caveau.tests.support.waiting import until
 
@@ -143,7 +144,7 @@ class Shell:
     def __enter__(self) -> Self:
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_", "PYTHON"))}
         inherited["CAVEAU_TRY_SETTINGS"] = "loopback"
-        path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+        path = f"{forked_commands.directory()}:{Path(sys.executable).parent}:{os.environ['PATH']}"
         home = self.directory / "home"  # HOME differs from the working directory, as it does for readers.
         home.mkdir()
         self._environment = inherited | {"HOME": str(home), "PATH": path, "PS1": "", "TERM": "dumb"}

@@ -3,7 +3,7 @@
 . ldap.sh
 
 home=$(getent passwd "$(id -u)" | cut -d : -f 6) # not that of the test, so that Go compiles each package only once
-export GOPATH=$home/go GOCACHE=$home/.cache/go-build
+export GOPATH=$home/go GOCACHE=${GOCACHE:-$home/.cache/go-build}
 
 start_kerberos() {
     export KRB5_CONFIG=$PWD/krb5.conf KRB5_KDC_PROFILE=$PWD/krb5.conf KRB5CCNAME=$PWD/tickets

@@ -11,13 +11,15 @@ import signal
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import suppress
+from importlib import import_module
 from multiprocessing import get_context
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import TimeoutExpired
-from types import ModuleType
+from types import ModuleType, SimpleNamespace
 from unittest.mock import patch
 
+_STARTING_HELPERS = "caveau.storage.snapshots.verification", "caveau.server.process.notifications.delivery"
 _FORK_CONTEXT = get_context("forkserver")
 _FORK_CONTEXT.set_forkserver_preload([
     __name__, "caveau.tests.support.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
@@ -31,8 +33,22 @@ _FORK_CONTEXT.set_forkserver_preload([
     "caveau.server.sys.usage", "caveau.server.unsealed",
     "caveau.server.process.workers.pool", "caveau.server.process.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
-    "caveau.storage.raft.transport.tls",
+    "caveau.storage.raft.transport.tls", *_STARTING_HELPERS,
 ])  # fmt: skip
+
+_helper_python = ""
+
+
+def start_helpers_with(python: str) -> None:
+    """Replace the interpreter of the snapshot verifier and the notification sender, here and in each later ``Forked``.
+
+    An empty string restores the real one.
+    """
+    global _helper_python
+    if python != _helper_python:
+        _helper_python = python
+        for name in _STARTING_HELPERS:
+            import_module(name).sys = SimpleNamespace(executable=python, path=sys.path) if python else sys
 
 
 def forked(function: Callable[..., object], *arguments: object) -> BaseProcess:
@@ -51,7 +67,7 @@ class Forked:
 
     def __init__(self, arguments: list[str], out: Path, log: Path, cwd: Path, environment: Mapping[str, str]) -> None:
         self.args = ["caveau", *arguments]
-        self._process = forked(_run, self.args, out, log, cwd, dict(environment))
+        self._process = forked(_run, self.args, out, log, cwd, dict(environment), _helper_python)
         assert self._process.pid is not None
         self.pid = self._process.pid
 
@@ -80,7 +96,7 @@ class Forked:
         self.send_signal(signal.SIGKILL)
 
 
-def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dict[str, str]) -> None:
+def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dict[str, str], python: str) -> None:
     """Redirect the output, set up the environment and run the CLI. This runs in the child process."""
     for target_fd, file in ((1, out), (2, log)):
         fd = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -90,6 +106,7 @@ def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dic
     os.environ.clear()
     os.environ.update(environment)
     sys.argv = arguments
+    start_helpers_with(python)
     from caveau.cli.main import main
 
     sys.exit(main())

@@ -7,12 +7,12 @@ import http.client
 import json
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import hvac
+from caveau.tests.support import forked_commands
 from caveau.tests.support.peers import CAVEAU, Server, _run_server, bao_binary, clean_environment, free_port
 from caveau.tests.support.waiting import until
 
@@ -139,7 +139,7 @@ class ThreeNodeCluster:
 
     def run(self, at: str, command: str, *arguments: str, program: str = "bao") -> tuple[int, str, str]:
         """Run a CLI command against node ``at``, and return its exit code, stdout and stderr."""
-        argv = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
+        argv = [bao_binary()] if program == "bao" else forked_commands.cli()
         address = self.nodes[at].address
         environment = {f"{p}_{k}": v for p in ("BAO", "VAULT") for k, v in (("ADDR", address), ("TOKEN", self.token))}
         result = subprocess.run(
