@@ -13,7 +13,7 @@ from pathlib import Path
 import caveau
 import pytest
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "lab")

@@ -24,6 +24,8 @@ import pytest
 from caveau.tests.support.tools import require
 from caveau.version import RELEASE
 
+pytestmark = pytest.mark.heavy
+
 ROOT = Path(caveau.__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]

@@ -17,6 +17,8 @@ from caveau.tests.support.peers import REFUSING_ADDRESS, clean_environment
 from caveau.tests.support.tools import find
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.heavy
+
 PASSWORD = 'it\'s "q" $HOME ${X} #c `id` \\n\\\nsecond é '
 PRINT = "-secret=secret/app", "--", "printenv", "PW"
 

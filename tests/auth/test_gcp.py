@@ -18,6 +18,8 @@ from caveau.tests.support.rsa_keys import RSA
 from .google import SERVER, WEB, google
 from .loopback import only_loopback
 
+pytestmark = pytest.mark.heavy
+
 MOUNT = "auth/gcp/"
 
 

@@ -11,6 +11,8 @@ import pytest
 from ..auth.google import WEB, google
 from ..auth.loopback import only_loopback
 
+pytestmark = pytest.mark.heavy
+
 PROJECT = "cloudresourcemanager/v3/projects/shop"
 BINDINGS = {"resource": {"//cloudresourcemanager.googleapis.com/projects/shop": {"roles": ["roles/viewer"]}}}
 KEYS = "service_account_key"

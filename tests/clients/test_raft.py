@@ -7,19 +7,19 @@ import http.client
 import json
 import os
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import hvac
 import pytest
+from caveau.tests.support import forked_commands
 from caveau.tests.support.peers import CAVEAU, Server, _run_from_config, bao_binary, free_port
 from caveau.tests.support.waiting import until
 
 from .conftest import run
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.end_to_end, pytest.mark.slow]
 
 CONFIG = """
 storage "raft" {
@@ -50,7 +50,7 @@ class Nodes:
         """Run a command against the server ``at`` (by default the first) and return its exit code, stdout and
         stderr.
         """
-        argv = [bao_binary()] if program == "bao" else [sys.executable, "-m", "caveau"]
+        argv = [bao_binary()] if program == "bao" else forked_commands.cli()
         address = (at or self.first).address
         inherited = {k: v for k, v in os.environ.items() if not k.startswith(("BAO_", "VAULT_", "CAVEAU_"))}
         inherited["CAVEAU_TRY_SETTINGS"] = "loopback"

@@ -19,12 +19,15 @@ from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.tools import needs_cel, require, require_for_script
 
+pytestmark = pytest.mark.heavy
+
 ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").glob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
 NEED_OTHER_SERVERS = ("databases", "ldap", "leases", "leaving", "moving", "postgresql-cluster", "rabbitmq", "storage")
+END_TO_END = ("README", "agent", "audit", "cluster", "kv", "oidc", "pki", "seal", "server", "services", "transit")
 READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
 TEXTS = [*READMES, ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
 
@@ -33,6 +36,8 @@ def page_parameter(page):
     marks = [pytest.mark.long] if page.stem in BUILDS else [needs_cel] if page.stem == "pki" else []
     if page.stem in NEED_OTHER_SERVERS:
         marks.append(pytest.mark.peer)
+    if page.stem in END_TO_END:
+        marks.append(pytest.mark.end_to_end)
     return pytest.param(page, marks=marks, id=page.stem)
 
 

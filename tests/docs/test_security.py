@@ -5,7 +5,10 @@ from __future__ import annotations
 import re
 from pathlib import Path
 
+import pytest
 from caveau.tests.docs.security_tests import AREAS, TESTS, THREATS, advisory_tests
+
+pytestmark = pytest.mark.heavy
 
 ROOT = Path(__file__).parents[2]
 

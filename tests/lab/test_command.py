@@ -16,6 +16,8 @@ from caveau.tests.support import released
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.heavy
+
 TIMES = {"queue": 0.0001, "write": 0.0, "fsync": 0.001, "quorum": 0.004, "apply": 0.0, "total": 0.0051}
 COMMIT = TIMES | {"index": 1, "size": 300, "followers": {"b": {"round_trip": 0.005, "fsync": 0.001}}}
 
@@ -202,6 +204,7 @@ def test_comparing_reports_of_many_seeds(capsys, failover, tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.end_to_end
 def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     failover.write_text(
         "rtt = 10ms\nreaders = 1 on n3 every 20ms\nat 200ms for 300ms: pause n2\n"

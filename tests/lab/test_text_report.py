@@ -12,6 +12,8 @@ from caveau.lab.shape import Site
 from caveau.lab.study import Findings, Forecast
 from caveau.lab.text_report import describe
 
+pytestmark = pytest.mark.heavy
+
 COMMIT = Commit(0.0051, 0.0001, 0.0, 0.0009, 0.0041, 0.0, 0.0049, 0.0009)
 LOADS = [Load(writers, 200.0 * writers, [0.0051], 0.009, [COMMIT], writers / 2) for writers in (1, 64)]
 SLOW = {"leader": replace(COMMIT, latency=0.0254), "follower": COMMIT}

@@ -11,7 +11,7 @@ from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server, enable
 
-pytestmark = pytest.mark.asyncio(loop_scope="module")
+pytestmark = [pytest.mark.peer, pytest.mark.asyncio(loop_scope="module")]
 
 
 @pytest.fixture(scope="module")

@@ -28,6 +28,8 @@ from caveau.server.maintenance.apply.exporter import Exporter
 from caveau.server.maintenance.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
+pytestmark = pytest.mark.heavy
+
 EXAMPLES = int(os.environ.get("CAVEAU_GATE_EXAMPLES", "40"))
 SEED = int(os.environ.get("CAVEAU_SEED", "1"))
 

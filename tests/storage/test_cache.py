@@ -3,7 +3,10 @@ from __future__ import annotations
 import random
 import tracemalloc
 
+import pytest
 from caveau.storage.cache import MISSING, Cache
+
+pytestmark = pytest.mark.heavy
 
 
 def test_a_cached_absence_differs_from_a_miss() -> None:

@@ -22,6 +22,8 @@ from caveau.tests.support.postgresql import Cluster
 
 from .formats.content import KINDS, Client
 
+pytestmark = pytest.mark.heavy
+
 FORMATS = Path(__file__).parent / "formats"
 Options = dict[str, str]
 

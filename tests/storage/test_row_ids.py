@@ -17,6 +17,8 @@ from caveau.storage.sqlite import SqliteStore
 from caveau.tests.storage.repair.stores import overwrite, write_sqlite
 from caveau.tests.support.released import V0_4, command
 
+pytestmark = pytest.mark.heavy
+
 OLD, A, B, NEW = (letter * 850 for letter in (b"o", b"a", b"b", b"n"))
 
 

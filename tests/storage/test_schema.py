@@ -15,6 +15,8 @@ import pytest
 from caveau.storage.schema import FORMAT, convert, version
 from caveau.storage.sqlite import SqliteStore
 
+pytestmark = pytest.mark.heavy
+
 FORMAT_1 = """
 PRAGMA journal_mode = WAL;
 CREATE TABLE kv (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID;

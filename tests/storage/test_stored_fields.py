@@ -14,6 +14,7 @@ from types import ModuleType
 from typing import Any
 
 import caveau
+import pytest
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
 from caveau.framework.host.optional_packages import MissingExtra
@@ -22,6 +23,8 @@ from caveau.server.access.requests.control_group import Approval, Factor
 from caveau.server.access.requests.quotas import KINDS as QUOTAS
 from caveau.server.identity.mfa_records import METHOD_TYPES as METHODS
 from caveau.tests.support.released import NEWEST, installed
+
+pytestmark = pytest.mark.heavy
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")

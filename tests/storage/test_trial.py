@@ -13,6 +13,8 @@ import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.snapshots import verification
 
+pytestmark = pytest.mark.heavy
+
 
 async def test_a_process_that_exits_on_cancellation_logs_no_error(monkeypatch, tmp_path: Path) -> None:
     loop = asyncio.get_running_loop()

@@ -13,6 +13,8 @@ from caveau.tests.support.released import NEWEST, V0_3, command
 from .changes.comparison import Api
 from .changes.test_certificates import Pki
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.mark.slow
 def test_revocations_survive_an_upgrade_and_a_downgrade(tmp_path):

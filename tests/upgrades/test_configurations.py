@@ -11,6 +11,8 @@ from caveau.tests.support.released import RELEASES, parameter, python, release_n
 from . import configurations
 from .accepted import CONFIGURATIONS, unexplained
 
+pytestmark = pytest.mark.heavy
+
 
 def _names_in_use(releases, release):
     """Return the directives that a configuration for a release may contain: those of Vault, and those of the last

@@ -8,6 +8,8 @@ import hvac
 import pytest
 from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
 
+pytestmark = pytest.mark.heavy
+
 CONFIG = r"""
 auto_auth {
   method "approle" {

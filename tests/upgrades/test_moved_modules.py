@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from caveau.framework import moved
 
+pytestmark = pytest.mark.heavy
+
 
 def test_every_old_name_leads_to_a_module():
     assert [new for new in moved.new_names().values() if not find_spec(new)] == []

@@ -22,6 +22,8 @@ from . import describe_api
 from .accepted import PYTHON_API, unexplained
 from .describe_api import MODULES, SDK, SOURCES
 
+pytestmark = pytest.mark.heavy
+
 ROOT = Path(__file__).parents[2]
 DECORATORS = ("delete", "head", "list_", "patch", "read", "scan", "update")
 

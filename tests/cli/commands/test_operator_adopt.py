@@ -11,6 +11,8 @@ from caveau.cli import terminal
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
 from caveau.tests.server.telemetry.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def old():

@@ -23,6 +23,8 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ..copying.mounts import copy_one_mount
 
+pytestmark = pytest.mark.heavy
+
 NAMESPACES = count()
 
 

@@ -11,6 +11,8 @@ from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.peers import CAVEAU, free_port, server_at
 from caveau.tests.support.waiting import until
 
+pytestmark = pytest.mark.heavy
+
 CONFIG = """
 storage "%s" { path = "$HOME/data" }
 seal "static" {

@@ -14,6 +14,8 @@ from caveau.tests.support.peers import caveau_server_sealed
 from ...server.damaging import damage
 from ...server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, save
 
+pytestmark = pytest.mark.heavy
+
 NAME = "kv-v2/family/wifi, version 1"
 
 

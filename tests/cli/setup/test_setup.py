@@ -21,6 +21,8 @@ from caveau.tests.clients.home_network import HOST_NAME, HomeServer
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.tools import require_namespaces
 
+pytestmark = pytest.mark.heavy
+
 CAVEAU = Path(sys.executable).with_name("caveau")
 LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass username=admin password=-'
 
@@ -222,6 +224,7 @@ INTERRUPT_POINTS = (".config/caveau/unseal.key", ".config/caveau/caveau.hcl", ".
 
 
 @pytest.mark.slow
+@pytest.mark.end_to_end
 def test_an_interrupted_setup_resumes(manual_setup, home):
     credentials: dict[str, str] = {}
     for moment in (*INTERRUPT_POINTS, "Recovery key"):

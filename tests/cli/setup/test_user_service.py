@@ -44,7 +44,7 @@ def machine(tmp_path_factory):
         booted.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=FAST_RESTART)
         output = booted.ann(f"{CAVEAU} setup -yes")
         booted.settings = dict(re.findall(r"(VAULT_\w+)=(\S+)", output))
-        log_in, write = re.findall(rf"^  ({CAVEAU} .*)", output, re.M)  # the next steps that the setup suggests
+        log_in, write, *_ = re.findall(rf"^  ({CAVEAU} .*)", output, re.M)  # the next steps that the setup suggests
         export = re.search(r"export VAULT_.*", output)[0]
         booted.ann(f"{export}; {log_in} password=- && {write} a=hunter2", parse_credentials(output)["Password"])
         yield booted

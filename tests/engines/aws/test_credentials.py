@@ -11,6 +11,8 @@ from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.amazon import ACCOUNT
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def group(engine):

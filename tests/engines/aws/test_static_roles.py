@@ -9,6 +9,8 @@ from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.support.problems import appears, clears
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 async def user(engine):

@@ -5,14 +5,12 @@ from __future__ import annotations
 import json
 import re
 import subprocess
-import sys
-from pathlib import Path
 
 import pytest
+from caveau.tests.support import forked_commands
 from caveau.tests.support.peers import caveau_server, clean_environment
 from caveau.tests.support.tools import require_for_script
 
-BINARY = Path(sys.executable).parent / "caveau"
 CONNECT = """
 vault secrets enable database
 vault write database/config/postgresql \
@@ -32,7 +30,7 @@ def shell(postgresql, tmp_path):
     """
     postgresql.psql("DROP ROLE IF EXISTS teacher")
     postgresql.psql("CREATE ROLE teacher SUPERUSER LOGIN PASSWORD 'rootpassword'")
-    (tmp_path / "vault").symlink_to(BINARY)
+    (tmp_path / "vault").symlink_to(forked_commands.directory() / "caveau")
     with caveau_server() as server:
         environment = clean_environment(tmp_path) | {
             "VAULT_ADDR": server.address, "VAULT_TOKEN": server.token, "POSTGRES_URL": f"127.0.0.1:{postgresql.port}",

@@ -14,6 +14,8 @@ from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_al
 
 from .conftest import BINDINGS, PROJECT, SERVICES, wait_for_recovery
 
+pytestmark = pytest.mark.heavy
+
 ROLESET = {"project": "shop", "bindings": BINDINGS, "token_scopes": "a"}
 STATIC = {"service_account_email": WEB, "bindings": BINDINGS, "token_scopes": "a"}
 

@@ -9,6 +9,8 @@ from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.framework.host import pod
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
+pytestmark = pytest.mark.heavy
+
 CONFIG_PATH = "kubernetes/config"
 
 

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from caveau.framework.formats.cidr import address_in, within
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.mark.parametrize(
     ("cidrs", "blocks", "inside"),

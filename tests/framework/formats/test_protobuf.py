@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 import pytest
 from caveau.framework.formats.protobuf import Message, Timestamp, field
 
+pytestmark = pytest.mark.heavy
+
 
 class Sample(Message):
     name: str = field(1)

@@ -6,6 +6,8 @@ import weakref
 import pytest
 from caveau.framework.host import memory
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture(autouse=True)
 def collector(monkeypatch):

@@ -13,6 +13,8 @@ from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.vocabulary import EVENTS
 from caveau.lab.simulation.world import simulate_run
 
+pytestmark = pytest.mark.heavy
+
 ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "4"))
 
 

@@ -12,6 +12,8 @@ from caveau.lab.experiments.measures import MEASURES
 from caveau.lab.experiments.run import Run
 from caveau.lab.simulation.world import simulate_run
 
+pytestmark = pytest.mark.heavy
+
 
 def measured(run: Run, name: str) -> float:
     return MEASURES[name].evaluate(run)

@@ -10,7 +10,7 @@ import pytest
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.simulated
+pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
 
 HEALTHY_AGAIN = "the storage of this node is healthy again"
 

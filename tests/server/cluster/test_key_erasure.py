@@ -14,7 +14,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster, members
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 STEPS = (
     (Wal, "flush"), (Wal, "_create_segment"), (Wal, "finish_erasure"), (UnsealCopy, "save"),

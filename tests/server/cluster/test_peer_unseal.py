@@ -12,7 +12,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import Member, cluster
 
-pytestmark = pytest.mark.simulated
+pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
 
 PEER = (SealConfig(type="peer"),)
 

@@ -22,6 +22,8 @@ from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, Provider
 from caveau.tests.server.identity.passkeys.conftest import PasskeyServer
 
+pytestmark = pytest.mark.heavy
+
 TOTP_KEY = Totp("JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP")
 ENTITY = "identity/entity/id/"
 EVENTS = 'path "none/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'

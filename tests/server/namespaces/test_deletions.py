@@ -16,6 +16,8 @@ from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value
 
+pytestmark = pytest.mark.heavy
+
 COUNT = 60
 
 

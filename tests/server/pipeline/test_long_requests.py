@@ -10,6 +10,8 @@ from caveau.framework.errors import PermissionDenied, Sealed
 from caveau.server.access.requests.request import CoreRequest
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save, value
 
+pytestmark = pytest.mark.heavy
+
 RULES = 'path "sys/*" { capabilities = ["read", "update"] %s }'
 APPROVAL = 'control_group { factor "a" { identity { group_names = ["a"] } } }'
 LOSSES = ("revoked", "expired", "disabled", "deleted", "policy", "approval")

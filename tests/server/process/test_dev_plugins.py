@@ -7,6 +7,8 @@ from caveau.server.process.dev import register_plugins
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
 
+pytestmark = pytest.mark.peer
+
 
 @pytest.fixture
 def directory(tmp_path):

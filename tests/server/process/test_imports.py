@@ -8,7 +8,10 @@ import sys
 from importlib.util import find_spec
 
 import hvac
+import pytest
 from caveau.tests.server.running import ServerProcess, port_of
+
+pytestmark = pytest.mark.heavy
 
 UNUSED = """
     aiohttp aiosqlite Crypto cryptography.x509 jwt psutil pysyncobj sqlalchemy caveau.framework.clients.http_client

@@ -17,6 +17,8 @@ from caveau.server.process.parts import make_store
 from caveau.storage.walk import key_batches
 from caveau.tests.support.postgresql import Cluster
 
+pytestmark = pytest.mark.heavy
+
 ENTRIES: dict[str, bytes | None] = {
     key: random.Random(key).randbytes(random.Random(key).choice([0, 50, 9000]))
     for key in [

@@ -13,6 +13,8 @@ from caveau.framework.errors import (
     PermissionDenied,
 )
 
+pytestmark = pytest.mark.heavy
+
 READ = 'path "kv-v1/a" { capabilities = ["read"] }'
 
 

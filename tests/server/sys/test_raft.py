@@ -15,6 +15,8 @@ from caveau.server.core import Core
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.harness import Server
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 async def raft(tmp_path):

@@ -14,6 +14,8 @@ from .bugs import BUGS
 from .simulate import main
 from .simulator import FAULT_PROFILES, simulate
 
+pytestmark = pytest.mark.heavy
+
 
 def check(*arguments, **options):
     """Run a simulation that must have no violation, and return it."""

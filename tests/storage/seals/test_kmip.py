@@ -30,7 +30,10 @@ from kmip.services.server.session import KmipSession
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import KmsFixture, serve_fixed_response
 
-pytestmark = pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning")  # caused by the PyKMIP server
+pytestmark = [
+    pytest.mark.heavy,
+    pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning"),
+]  # caused by the PyKMIP server
 
 
 class Session(KmipSession):

@@ -11,6 +11,8 @@ from .comparison import CURRENT, Api, Release, compared_with
 from .installation import Installation
 from .test_webhooks import CONTROL, HOOK, WATCH, receives
 
+pytestmark = pytest.mark.heavy
+
 PLUGINS = '''
 from caveau.auth.sdk import Request, Response, RoleName, StoredRole, StoredRoles, TokenParams, update
 

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import pytest
 from caveau.tests.support.released import V0_3, V0_4
 
 from .comparison import compared_with
+
+pytestmark = pytest.mark.heavy
 
 
 def entity_of(api, role, role_id):

@@ -5,6 +5,8 @@ from caveau.tests.support.released import V0_5
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def log(api, tmp_path):

@@ -11,6 +11,8 @@ from caveau.tests.support.released import V0_2, V0_3, V0_4
 
 from .comparison import Api, compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 class Pki:
     """The mount ``pki/`` of a server. Issuers are named by their certificates."""

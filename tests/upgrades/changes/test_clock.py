@@ -13,6 +13,8 @@ from caveau.tests.support.waiting import until
 
 from .comparison import Api, compared_with
 
+pytestmark = pytest.mark.heavy
+
 HOUR, YEAR = 3600, 365 * 86400
 
 

@@ -16,6 +16,8 @@ from pysequoia import Tsk
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 NOBODY = 65534
 PR_CAPBSET_DROP, CAP_CHOWN = 24, 0
 

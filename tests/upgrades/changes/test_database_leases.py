@@ -14,6 +14,8 @@ from caveau.tests.support.released import V0_5
 from .comparison import compared_with
 from .test_settings import PasswordCollector, collect_password, save_connection
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture(scope="module")
 def postgresql():

@@ -9,6 +9,8 @@ from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 WIFI, DIARY = "secret/data/home/wifi", "secret/data/home/diary"
 EVERYTHING = ["create", "read", "update", "delete", "list"]
 NEEDS_OPTIONS = 'path "%s" {\n capabilities = ["create", "update"]\n required_parameters = ["options"]\n}\n'

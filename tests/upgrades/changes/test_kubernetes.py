@@ -15,6 +15,8 @@ from caveau.tests.support.tools import require
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def cluster():

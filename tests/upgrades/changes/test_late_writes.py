@@ -18,6 +18,8 @@ from caveau.tests.support.waiting import until
 from .comparison import CURRENT, Release, compared_with
 from .installation import Installation, on_postgresql
 
+pytestmark = pytest.mark.heavy
+
 SECRET = "cubbyhole/a"
 
 

@@ -6,11 +6,14 @@ import base64
 import json
 
 import jwt
+import pytest
 import requests
 from caveau.tests.support.released import V0_2
 
 from .application import CALLBACK, PROVIDER, Application, claims_of, log_in_with_role
 from .comparison import compared_with
+
+pytestmark = pytest.mark.heavy
 
 
 def session(api, name="ann", **settings):

@@ -13,6 +13,8 @@ from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def run_pytest(release, tmp_path):

@@ -19,7 +19,7 @@ from caveau.tests.support.waiting import until
 from .comparison import CURRENT, Api, Release, compared_with
 from .test_late_writes import paused
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 RAFT = 'storage "raft" { path = "$HOME/data" }'

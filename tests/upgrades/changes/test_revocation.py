@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import bcrypt
+import pytest
 from caveau.tests.support.released import V0_3, V0_4
 
 from .comparison import compared_with
+
+pytestmark = pytest.mark.heavy
 
 _QUICK_HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 

@@ -14,6 +14,8 @@ from caveau.tests.support.released import V0_2, V0_3
 
 from .comparison import Api, compared_with
 
+pytestmark = pytest.mark.heavy
+
 SELF, TOTP = "identity/mfa/self", "identity/mfa/method/totp"
 ALL = ["create", "read", "update", "delete", "list"]
 

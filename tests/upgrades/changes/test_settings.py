@@ -14,6 +14,8 @@ from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 @compared_with(V0_3)
 def test_a_setting_that_does_not_work_yet_returns_204(api):

@@ -18,6 +18,8 @@ from .test_second_factors import (
     start_login,
 )
 
+pytestmark = pytest.mark.heavy
+
 ALIAS_CHANGES = pytest.mark.parametrize(
     ("method", "body"), [("DELETE", None), ("POST", {"name": "eve"})], ids=["delete", "rename"]
 )

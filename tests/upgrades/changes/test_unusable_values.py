@@ -15,7 +15,7 @@ from caveau.tests.support.released import V0_5
 
 from .comparison import Api, compared_with
 
-pytestmark = compared_with(V0_5)
+pytestmark = [pytest.mark.heavy, compared_with(V0_5)]
 
 
 @pytest.fixture

@@ -9,6 +9,8 @@ from caveau.tests.support.released import V0_2
 from .application import Application, log_in_with_role
 from .comparison import Api, compared_with
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture
 def restoring_api(release, tmp_path):

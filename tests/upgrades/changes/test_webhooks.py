@@ -11,6 +11,8 @@ from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 
+pytestmark = pytest.mark.heavy
+
 HOOK, CONTROL = "sys/events/webhooks/ann", "sys/events/webhooks/control"
 WATCH = """
 path "sys/events/*" { capabilities = ["create", "read", "update"] }

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import PermissionDenied
 
+pytestmark = pytest.mark.heavy
+
 HOUR, DAY = 3600, 86400
 
 

@@ -7,6 +7,8 @@ from caveau.framework.errors import PermissionDenied
 from caveau.server.access.leases import revocations
 from caveau.tests.server.cluster.fake import cluster
 
+pytestmark = pytest.mark.heavy
+
 USERS = 10
 
 

@@ -11,6 +11,8 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity.mfa.factors import CredentialVerifier
 
+pytestmark = pytest.mark.heavy
+
 SELF = "identity/mfa/self/"
 
 

@@ -7,6 +7,8 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import allow
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
+pytestmark = pytest.mark.heavy
+
 ALL_SCOPES = "openid profile email groups"
 
 

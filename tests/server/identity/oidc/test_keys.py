@@ -7,6 +7,8 @@ import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
+pytestmark = pytest.mark.heavy
+
 DAY = 86400
 
 

@@ -13,6 +13,8 @@ from caveau.tests.server.harness import Server, enable
 
 from .applying import ApplyHarness, Stopped
 
+pytestmark = pytest.mark.heavy
+
 PEOPLE = """
 sys/auth/userpass:
   type: userpass

@@ -13,6 +13,8 @@ from caveau.tests.server.harness import Server
 from .applying import ApplyHarness
 from .test_everything import export
 
+pytestmark = pytest.mark.peer
+
 FILE = """
 sys/mounts/house: {{type: rooms}}
 sys/auth/guests: {{type: guests, config: {{plugin_version: v1.2.0}}}}

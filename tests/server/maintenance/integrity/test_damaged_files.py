@@ -28,6 +28,8 @@ from caveau.tests.storage.full_disk import file_size_limit
 
 from .test_damaged_entries import DENY, repair, verify
 
+pytestmark = pytest.mark.heavy
+
 PAGE_BYTES = 4096
 DENY_KEY = b"namespaces/root/sys/policy/deny"
 

@@ -7,7 +7,7 @@ import pytest
 from caveau.tests.simulation.servers import Node
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.simulated
+pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
 
 
 @pytest.fixture

@@ -36,6 +36,8 @@ from caveau.tests.server.overhttp import serving
 
 from .snapshotting import KINDS, in_chunks, leftover_files, members, on_disk, put, restore, save, value
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.fixture(params=KINDS)
 async def server(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Server]:

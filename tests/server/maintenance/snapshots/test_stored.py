@@ -22,6 +22,8 @@ from .bucket import KEY_ID, REGION, SECRET, serving_bucket
 from .snapshotting import KINDS, on_disk, put, value
 from .test_schedule import configure, local, take_due_snapshots
 
+pytestmark = pytest.mark.heavy
+
 STORED = "sys/storage/raft/scheduled-snapshots"
 
 

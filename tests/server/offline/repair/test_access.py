@@ -9,6 +9,8 @@ from caveau.tests.storage.repair.stores import overwrite
 
 from .conftest import write_snapshot
 
+pytestmark = pytest.mark.heavy
+
 ROOT = "namespaces/root/"
 
 

@@ -12,6 +12,8 @@ from caveau.tests.server.maintenance.integrity.test_damaged_entries import repai
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.waiting import eventually
 
+pytestmark = pytest.mark.heavy
+
 each_marker = pytest.mark.parametrize("prefix", [FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX], ids=["tree", "mount"])
 
 

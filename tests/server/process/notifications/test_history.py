@@ -9,6 +9,8 @@ from caveau.server.process.notifications.history_file import HistoryFile
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+pytestmark = pytest.mark.heavy
+
 MINUTE, DAY, DELAY = 60, 86400, 300
 
 

@@ -29,7 +29,7 @@ from caveau.tests.support.waiting import eventually
 
 from .conftest import SECRET
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 
 @pytest.fixture
