@@ -22,20 +22,24 @@ class ConnectionPool:
         limit).
         """
         self._slots = asyncio.Semaphore(size)
+        self._unreserved_slots = asyncio.Semaphore(max(size - 1, 1))
         self._max_idle = size if idle is None else idle
         self._lifetime = lifetime
         self._idle: list[tuple[Any, float]] = []  # each with the time at which it was opened
         self._closed = False
 
     @contextlib.asynccontextmanager
-    async def acquire(self, connect: Callable[[], Awaitable[Any]]) -> AsyncIterator[Any]:
+    async def acquire(self, connect: Callable[[], Awaitable[Any]], *, may_block: bool = False) -> AsyncIterator[Any]:
         """Yield an idle connection, or a new one from ``connect``. Raises TimeoutError if none becomes free in time.
 
-        The connection is closed if the block raises, because its state is then unknown.
+        The connection is closed if the block raises, because its state is then unknown. Callers that ``may_block`` on
+        a lock in the database leave one connection to the others, unless the pool has only one.
         """
-        async with asyncio.timeout(_ACQUIRE_TIMEOUT_SECONDS):
-            await self._slots.acquire()
-        try:
+        async with contextlib.AsyncExitStack() as slots:
+            async with asyncio.timeout(_ACQUIRE_TIMEOUT_SECONDS):
+                if may_block:
+                    await slots.enter_async_context(self._unreserved_slots)
+                await slots.enter_async_context(self._slots)
             session, opened_at = await self._get_or_connect(connect)
             try:
                 yield session
@@ -47,8 +51,6 @@ class ConnectionPool:
                 await _close_quietly(session)
             else:
                 self._idle.append((session, opened_at))
-        finally:
-            self._slots.release()
 
     async def _get_or_connect(self, connect: Callable[[], Awaitable[Any]]) -> tuple[Any, float]:
         """Return an idle connection or a new one, and the time at which it was opened."""

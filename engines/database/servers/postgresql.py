@@ -25,7 +25,7 @@ from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused
 from .connection_pool import ConnectionPool
-from .postgresql_revocation import SAFE_SEARCH_PATH, LockTimeout, Revocation
+from .postgresql_revocation import SAFE_SEARCH_PATH, LockTimeout, Revocation, limits_lock_wait
 from .root_user import RootSettings, RootUser, change_password
 from .statements import decode_statements, fill_placeholders, placeholder_values, redact_secret
 
@@ -210,13 +210,18 @@ class PostgreSql(DatabaseServer):
     async def _execute(self, statements: Sequence[str], lock_key: tuple[str, ...], secret: str = "") -> None:
         """Run statements in one transaction. After a conflict, retry, and serialize the calls with ``lock_key``."""
         filled = list(statements) or [""]
+        # A user can lock its own role and then renew its lease repeatedly. That must leave a connection to lock it out.
+        may_block = not limits_lock_wait(filled[0])
         # BEGIN and COMMIT are sent with the first and the last statement, which halves the time. Two of the operator's
         # statements are never sent together: unbalanced quotes in one would allow injection through the other's values.
         filled[0] = f"BEGIN; {filled[0]}"
         filled[-1] += f"\n; COMMIT; {_RESET}"  # on its own line, because a statement can end with a comment
         for attempts_left in reversed(range(_MAX_ATTEMPTS)):
             try:
-                async with self._statement_locks.get(lock_key, _NO_LOCK), self._session(secret) as session:
+                async with (
+                    self._statement_locks.get(lock_key, _NO_LOCK),
+                    self._session(secret, may_block=may_block) as session,
+                ):
                     for statement in filled:
                         await session.execute(statement)
                 return
@@ -234,10 +239,10 @@ class PostgreSql(DatabaseServer):
         return column
 
     @contextlib.asynccontextmanager
-    async def _session(self, secret: str = "") -> AsyncIterator[Any]:
+    async def _session(self, secret: str = "", *, may_block: bool = False) -> AsyncIterator[Any]:
         """Yield a pooled connection of the root user, and convert driver errors, redacting ``secret`` from them."""
         try:
-            async with self._pool.acquire(self._connect) as session:
+            async with self._pool.acquire(self._connect, may_block=may_block) as session:
                 yield session
         except asyncpg.LockNotAvailableError as error:
             raise LockTimeout(self._format_error(error, secret)) from None

@@ -95,6 +95,11 @@ class LockTimeout(DatabaseFailed):
     """The statements had no effect because another transaction holds a lock."""
 
 
+def limits_lock_wait(first_statement: str) -> bool:
+    """Return whether a transaction is a step of a revocation that soon raises LockTimeout instead of waiting."""
+    return first_statement.startswith(_LIMIT_LOCK_WAIT)
+
+
 @record_class(frozen=True, slots=True)
 class Revocation:
     """``execute`` runs SQL statements in one transaction, and serializes conflicting calls with the same lock key.

@@ -14,6 +14,7 @@ from caveau.engines.database.servers import postgresql_revocation
 from caveau.framework.errors import CaveauError
 from caveau.tests.engines.database.conftest import CREATE, start_harness
 from caveau.tests.support.postgresql import cluster
+from caveau.tests.support.waiting import eventually
 
 GUIDE, UPGRADING = (
     (Path(caveau.__file__).parent / "docs" / page).read_text() for page in ("databases.md", "upgrading.md")
@@ -174,6 +175,23 @@ async def test_a_session_cannot_block_the_revocation(shop, obstacle, statements)
     await user.revoke()
     await assert_locked_out(user, session)
     assert not await user.exists()
+
+
+@pytest.mark.usefixtures("short_lock_wait")
+@pytest.mark.parametrize("shop", ["NOSUPERUSER"], indirect=True)
+@pytest.mark.parametrize("statements", ["", 'DROP ROLE "{{name}}"'])
+async def test_blocked_renewals_cannot_prevent_a_revocation(shop, statements):
+    bystander, *users = [await issue(shop, revocation_statements=statements) for _ in range(5)]
+    for user in users:
+        await user.run("BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'mine'")
+    renewals = asyncio.gather(
+        *[shop.server.call("update", "sys/leases/renew", {"lease_id": user.lease_id}) for user in users],
+        return_exceptions=True,
+    )
+    await eventually(lambda: shop.sql("SELECT 1 FROM pg_locks WHERE NOT granted HAVING count(*) >= 3"))
+    await bystander.revoke()
+    await asyncio.gather(*[user.revoke() for user in users], renewals)
+    assert not any([await user.exists() for user in (bystander, *users)])
 
 
 async def test_a_user_who_makes_the_statements_fail_is_locked_out(shop):
