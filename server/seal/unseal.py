@@ -24,6 +24,9 @@ from .shares import ShareCollector, ShareConfig, decode_share
 
 log = logging.getLogger(__name__)
 _UNSEAL_BACKOFF_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
+_STALE_SHARES_MESSAGE = (
+    "the root key was replaced while this node was out of sync: unseal it again, with the cluster's current key shares"
+)
 
 
 @record_class(frozen=True, slots=True, kw_only=True)
@@ -278,7 +281,7 @@ class SealCore:
         With auto-unseal, the server then retries unsealing in the background. Call this with ``lock`` held.
         """
         if self.uses_shamir:
-            log.error("the root key was replaced while this node was out of sync: unseal it again")
+            log.error(_STALE_SHARES_MESSAGE)
         else:
             log.warning(
                 "the root key was replaced while this node was out of sync; the node is sealed and will auto-unseal"
@@ -332,7 +335,12 @@ class SealCore:
         except (StoreError, WrongShares) as error:
             is_damage = isinstance(error, WrongShares | WrongSealKey | WrongRootKey | StorageDamaged)
             if self.repair_advice and (is_damage or self.mechanism.type in LOCAL_SEAL_TYPES):
-                log.warning("unsealing failed. If the keys are correct, the storage is damaged. %s", self.repair_advice)
+                may_be_stale = isinstance(error, WrongShares) and self.storage_type == "raft"
+                log.warning(
+                    "unsealing failed. %sIf the keys are correct, the storage is damaged. %s",
+                    "A node that has missed a rekey needs the old shares first. " if may_be_stale else "",
+                    self.repair_advice,
+                )
             raise
 
     async def _submit_share(self, share: bytes, config: ShareConfig) -> None:
@@ -356,19 +364,24 @@ class SealCore:
             raise WrongShares(f"invalid key: failed to verify recovery key: {error}") from None
         if self.root_key.on_unseal_key is not None:
             await self.root_key.on_unseal_key(secret)
-        await self._open_barrier(root_key)
+        await self._open_barrier(root_key, is_manual=True)
         if await self.root_key.needs_migration():
             self._migration_key = secret
             with contextlib.suppress(StoreError, Unavailable):  # ``maintain`` retries on the active node
                 await self.root_key.migrate(secret)
                 self._migration_key = None
 
-    async def _open_barrier(self, root_key: bytes) -> None:
+    async def _open_barrier(self, root_key: bytes, *, is_manual: bool = False) -> None:
         """Unseal the barrier and run the ``on_unseal`` hook. If the hook fails, seal again."""
         await self.barrier.unseal(root_key)
         try:
             await self.hooks.on_unseal(self.barrier)
-        except BaseException:
+        except BaseException as error:
+            if is_manual and isinstance(error, WrongRootKey):
+                # The root key was right a moment ago, so this node has just caught up with a rekey. The status is not
+                # 5xx, because clients would retry, and their old share would spoil the next attempt.
+                await self.close_barrier()
+                raise InvalidRequest(_STALE_SHARES_MESSAGE) from None
             log.exception("post-unseal setup failed; the server remains sealed")
             await self.close_barrier()
             raise

@@ -1,6 +1,9 @@
 """Replaced keys decrypt nothing that is written later, even with a log of every commit."""
 
+from dataclasses import replace
+
 import pytest
+from caveau.framework.errors import InvalidRequest
 from caveau.storage import handover
 from caveau.storage.barrier import HANDOVER, Barrier, WrongRootKey
 from caveau.storage.inmem import InmemStore
@@ -78,6 +81,29 @@ async def test_only_auto_unseal_lets_a_node_follow_without_a_handover(node, auto
     assert await reload_after_rekey(auto_node) == auto_node.core.barrier.keyring.root_key
     with pytest.raises(WrongRootKey):
         await reload_after_rekey(node)
+
+
+async def test_a_node_that_catches_up_while_it_unseals_asks_for_the_new_shares(caplog):
+    active, old_key = await start(ShamirSeal())
+    standby = Node(InmemStore(), ShamirSeal())
+    await standby.store.commit(dict(active.store.log))
+    (new_key,) = (await rekey(active, old_key))["keys"]
+
+    async def catch_up(barrier):
+        await standby.store.commit(dict(active.store.log))
+        await barrier.reload()
+
+    core = standby.core
+    core.hooks, core.storage_type, core.repair_advice = replace(core.hooks, on_unseal=catch_up), "raft", "Repair it."
+    with pytest.raises(InvalidRequest, match="invalid key"):
+        await core.unseal(new_key)
+    assert "needs the old shares first" in caplog.text
+    caplog.clear()
+    with pytest.raises(InvalidRequest, match="current key shares"):
+        await core.unseal(old_key)
+    assert core.sealed
+    assert "damaged" not in caplog.text
+    assert not (await core.unseal(new_key))["sealed"]
 
 
 async def test_a_node_of_the_previous_release_follows_with_a_warning():
