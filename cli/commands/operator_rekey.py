@@ -213,6 +213,8 @@ def _print_verified(run: Invocation, result: dict[str, Any]) -> int:
     """Report that the new key shares were verified and are now active."""
     if not run.is_table:
         return run.print_data(result)
+    for warning in result.get("warnings") or []:
+        terminal.warn(terminal.wrap(warning))
     return run.echo("\n" + terminal.wrap(
         f"Success! The new keys were verified (operation nonce {result.get('nonce', '')}). They are valid now, and the "
         "old keys are not."

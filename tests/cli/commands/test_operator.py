@@ -252,6 +252,16 @@ def test_status_of_a_cluster(caveau: Runner, monkeypatch: pytest.MonkeyPatch, re
     assert (rows["HA Cluster"], rows["Raft Applied Index"]) == ("https://a:8201", "6")
 
 
+def test_a_verified_rekey_shows_the_warnings(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
+    status = {"started": True, "nonce": "n", "n": 1, "t": 1}
+    completed = {"complete": True, "nonce": "n", "warnings": ["The replaced keys can still decrypt new data."]}
+    with serving(StubResponse(200, status), StubResponse(200, completed)) as stub:
+        monkeypatch.setenv("VAULT_ADDR", stub.address)
+        result = caveau("operator", "rekey", "-verify", "-nonce=n", "new-key")
+    assert result.code == 0
+    assert "can still decrypt" in result.err
+
+
 def test_new_keys_are_not_lost_when_the_disk_is_full(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     status = {"started": True, "nonce": "n", "n": 1, "t": 1}
     completed = {"complete": True, "keys_base64": ["new-key"], "nonce": "n"}
