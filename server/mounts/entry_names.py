@@ -16,8 +16,8 @@ from .mounts import MountEntry
 # hash of the token, which means nothing to users.
 _CORE_NAMES: Final = {
     "core/keyring": "the keyring",
-    "core/root": "the root key",
     "core/root-handover": "the root key for standbys",
+    "core/root": "the root key",
     "core/stored-root": "the sealed root key",
     "core/seal-config": "the seal configuration",
     "core/recovery-key": "the recovery key",

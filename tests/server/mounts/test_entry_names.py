@@ -20,6 +20,7 @@ async def test_entries_are_named_by_their_mount_and_namespace_or_by_ids_without_
     assert names.describe(key) == "secret/family/wifi, version 1, in namespace home/"
     assert names.describe(await key_ending(server, "/kids")) == "policy kids"
     assert names.describe("namespaces/root/sys/token/id/abc") == "a token"
+    assert names.describe("core/root-handover") == "the root key for standbys"
     assert names.describe("c\x1bre/x") == "storage entry c\\x1bre/x"
     unknown_mount = f"family/wifi, version 1, in the secrets engine with UUID {uuid}, in namespace"
     assert EntryNames().describe(key) == f"{unknown_mount} with ID {namespace_id}"
