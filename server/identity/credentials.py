@@ -79,6 +79,7 @@ class Revocation:
     scopes: Sequence[Scope] = ()
     spared: Collection[str] = ()
     keeps_batch: bool = False
+    has_batch: bool = False  # whether ``keeps_batch`` may have left a token valid
     sessions: int = 0
     warnings: list[str] = field(default_factory=list)
     webhooks: list[str] = field(default_factory=list)  # see ``manageable_webhooks``
@@ -145,6 +146,8 @@ class CredentialRevoker:
         if event in TOKEN.revoked_by:
             r.scopes = await self._sessions.scopes(r.view, entity, mounts)
             r.spared = await self._sessions.of_caller(req, r.scopes)
+        if r.keeps_batch:
+            r.has_batch = await self._session_revocations.may_have_batch_tokens([scope.entity for scope in r.scopes])
         await self._apply(event, r)
         if event is Event.DELETED:
             await self._session_revocations.forget(root_view(req), entity)

@@ -20,7 +20,7 @@ from ...storage.store import MAX_ATTEMPTS, Store
 from ...storage.transaction import on_commit
 from ..access.expiry.expiry import Expiry
 from ..access.expiry.expiry_index import DueEntry
-from ..access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation
+from ..access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation, batch_expiry_key
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from .records import Entity
@@ -55,9 +55,18 @@ class SessionRevocations:
                 self._expiry.add(view, CLEANUP_TIME, CLEANUP_KIND, entity_id)
         on_commit(view, self._expiry.wake)
 
+    async def may_have_batch_tokens(self, entities: Collection[Entity]) -> bool:
+        """This reads outside the request's transaction, so that the user's logins cannot make a revocation fail."""
+        for entity_id in {id_ for entity in entities for id_ in (entity.id, *entity.merged)}:
+            expiry = await self._tokens.generations.batch_expiry(self._store, self._namespace.token_id, entity_id)
+            if expiry > self._clock.time():
+                return True
+        return False
+
     async def forget(self, view: View, entity: Entity) -> None:
         """Delete the generations of an entity that is being deleted. A pending cleanup deletes its own."""
         for entity_id in (entity.id, *entity.merged):
+            view.delete(batch_expiry_key(self._namespace.token_id, entity_id))
             if not (await self._generation(view, entity_id)).is_pending:
                 self._put(view, entity_id, FIRST)
 

@@ -78,7 +78,7 @@ class SessionRoutes(RouteGroup):
         """Revoke one session of an entity, or all of them, with their child tokens and leases.
 
         The caller must also be allowed to use auth/token/revoke-accessor. Unless that applies to any accessor, batch
-        tokens stay valid, and the response has batch_tokens_kept=true.
+        tokens stay valid, and the response has batch_tokens_kept=true if the entity may have any.
         """
         return await self._revoke(req, p, await self.identity.entity(req, p.id))
 
@@ -99,7 +99,7 @@ class SessionRoutes(RouteGroup):
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
             if not (is_own or revoked.sessions or revoked.keeps_batch):
                 await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
-            remaining = {"batch_tokens_kept": True} if revoked.keeps_batch else {}
+            remaining = {"batch_tokens_kept": True} if revoked.has_batch else {}
             return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)

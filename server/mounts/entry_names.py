@@ -51,6 +51,7 @@ _NAMESPACE_NAMES: Final = {
     "sys/token/role/": "token role {}",
     "sys/token/batch-generation": "the current generation of batch tokens",
     "sys/token/batch-keys": "the keys of migrated batch tokens",
+    "sys/token/batch-expiry/": "the expiry of the batch tokens of the entity with ID {}",
     "sys/token/generation/": "the record of revoked sessions of the entity with ID {}",
     "sys/token/ending/": "the marker of a revoked token whose children remain",
     "sys/token/disabled/": "the marker of a disabled auth method whose tokens remain",

@@ -6,6 +6,7 @@ on, the sessions of earlier generations are rejected together with their descend
 a token reads the generation, so it either commits before the revocation or runs again after it.
 
     sys/token/generation/<entity>    a ``Generation``; absent until the first revocation
+    sys/token/batch-expiry/<entity>  a time by which its batch tokens expire; it never decides whether one is valid
 
 ``identity/session_revocations.py`` deletes the rejected tokens afterwards.
 """
@@ -29,6 +30,7 @@ from .entry import GENERATION, MOUNT, TokenEntry
 from .lease_parents import login_path
 
 FOLDER: Final = "sys/token/generation/"
+_BATCH_MARGIN_SECONDS: Final = 3600  # so that most logins for batch tokens write nothing
 CLEANUP_KIND: Final = "sessions-of"
 """The kind of the job in the expiry index that deletes the revoked tokens of an entity."""
 CLEANUP_TIME: Final = 1.0
@@ -129,6 +131,19 @@ class TokenGenerations:
             view.put(_storage_key(namespace, entity_id), generation.dump())
         else:
             view.delete(_storage_key(namespace, entity_id))
+
+    async def batch_expiry(self, view: ReadView, namespace: str, entity_id: str) -> float:
+        """Return a time by which the entity's batch tokens expire. Releases before 0.6.0 did not record theirs."""
+        return float(await view.get(batch_expiry_key(namespace, entity_id)) or 0)
+
+    async def record_batch_token(self, view: View, token: TokenEntry) -> None:
+        expiry = token.creation_time + token.creation_ttl
+        if await self.batch_expiry(view, token.namespace, token.entity_id) < expiry:
+            view.put(batch_expiry_key(token.namespace, token.entity_id), b"%d" % (expiry + _BATCH_MARGIN_SECONDS))
+
+
+def batch_expiry_key(namespace: str, entity_id: str) -> str:
+    return f"{Namespace(namespace or ROOT.id, '').prefix}sys/token/batch-expiry/{entity_id}"
 
 
 def cleanup_key(prefix: str, entity_id: str) -> str:

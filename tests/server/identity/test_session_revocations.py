@@ -325,6 +325,22 @@ async def test_revoking_batch_tokens_needs_the_permission_for_any_accessor(serve
     assert not await server.alive(token)
 
 
+async def test_batch_tokens_are_reported_only_while_the_user_may_have_one(server):
+    path = f"{ENTITY}{server.ann}/sessions/revoke"
+    await server.policy("desk", allow(path))
+
+    async def is_reported():
+        response = await server.call("update", path, {"all": True}, await server.token(["desk"]))
+        return "batch_tokens_kept" in response.data
+
+    assert not await is_reported()
+    for _ in range(2):
+        await batch_login(server)
+    assert await is_reported()
+    server.clock.advance(33 * 86400)
+    assert not await is_reported()
+
+
 async def test_a_batch_token_of_an_earlier_release_is_revoked_by_its_creation_time(server):
     def issue():
         entry = TokenEntry("", ("default",), "auth/userpass/login/ann", server.clock.time(), type="batch")
@@ -343,8 +359,17 @@ async def test_a_batch_token_stays_valid_when_older_data_is_restored(server):
     await server.call("update", "auth/userpass/users/ann", {"token_type": "batch"})
     server.clock.advance(2 * DAY)
     before = await server.plain()
-    assert await server.alive(await log_in(server, "ann"))
-    assert await server.plain() == before
+    token = await log_in(server, "ann")
+    after = await server.plain()
+    await log_in(server, "ann")
+    assert await server.plain() == after  # only the first login in an hour records its expiry
+    (key,) = (key for key in after if after[key] != before.get(key))
+
+    async def remove(txn):
+        txn.delete(key)
+
+    await server.tenant.store.run(remove)
+    assert await server.alive(token)
 
 
 async def test_a_lease_parent_is_hidden_and_expires_with_its_token(server):

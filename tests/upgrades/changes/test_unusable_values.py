@@ -101,6 +101,8 @@ def test_revoking_sessions_succeeds_only_if_the_user_is_logged_out(api, release,
         result = run("user", "revoke-sessions", "-all", "ann", token=api.token(*policies))
         return result.returncode, api.accepts(ann["client_token"])
 
+    api.write("identity/entity", {"name": "bob"})
+    assert run("user", "revoke-sessions", "-all", "bob", token=api.token("desk")).returncode == 0
     assert revoke("desk", "revoker") == (0, False)
     result = revoke("desk")
     with release.fixed():
