@@ -72,7 +72,9 @@ class AliasRoutes(RouteGroup):
         elif not p.name or not p.mount_accessor:
             raise InvalidRequest("'id' or 'mount_accessor' and 'name' must be provided")
         else:
-            owner = await select_by_alias(self.router, view, identity.entities, p.mount_accessor, p.name)
+            owner = await select_by_alias(
+                self.router, view, identity.entities, p.mount_accessor, p.name, p.canonical_id
+            )
             alias = None if owner is None else owner.alias_on(p.mount_accessor, p.name)
         if p.mount_accessor:
             AliasFormatter(self.router).require_mount(p.mount_accessor)

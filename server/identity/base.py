@@ -190,11 +190,12 @@ async def find_by_alias(router: Router, view: ReadView, directory: Directory[T],
 
 
 async def select_by_alias(
-    router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str
+    router: Router, view: ReadView, directory: Directory[T], accessor: str, name: str, expected_id: str = ""
 ) -> T | None:
     """Like ``find_by_alias``, for a name from a request. Raises InvalidRequest if it may mean another user."""
     record = await find_by_alias(router, view, directory, accessor, name)
-    require_same_spelling(AliasFormatter(router).entry(accessor), directory, record, name)
+    if record is not None and record.id != expected_id:
+        require_same_spelling(AliasFormatter(router).entry(accessor), directory, record, name)
     return record
 
 

@@ -186,3 +186,10 @@ async def test_a_new_mount_of_another_type_accepts_any_spelling(server):
     await server.call("update", "auth/up/users/kate", {"password": "secret"})
     response = await server.call("update", "auth/up/login/kate", {"password": "secret"}, "")
     assert response.auth["entity_id"] == alias["canonical_id"]
+
+
+async def test_another_spelling_selects_the_alias_of_the_entity_that_the_request_names(server):
+    accessor = await add_mount(server)
+    (kate,) = await entities(server, "Kate")
+    await server.write("entity-alias", name="kate", mount_accessor=accessor, canonical_id=kate)
+    assert await entities(server, "kate") == [kate]

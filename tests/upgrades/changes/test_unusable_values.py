@@ -82,7 +82,8 @@ def test_another_spelling_does_not_select_an_alias_until_an_operator_chooses(api
         yield api.call("POST", "identity/entity-alias", {"name": name, "mount_accessor": accessor})
 
     alias = api.write("identity/entity-alias", {"name": "KATE", "mount_accessor": accessor}).data["id"]
-    api.write(f"identity/entity-alias/id/{alias}", {"name": "kate"})
+    entity = api.write(f"identity/entity-alias/id/{alias}", {"name": "KAte"}).data["canonical_id"]
+    api.write("identity/entity-alias", {"name": "kate", "mount_accessor": accessor, "canonical_id": entity})
     assert all(reply.ok for reply in select("kate"))
     for reply in select("Kate"):
         with release.fixed():
