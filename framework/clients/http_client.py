@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING
 from ..messages import NOTHING
 from ..records import record_class
 from ..tls.trust import client_context
-from .proxies import supported_proxy
+from .proxies import proxy_for_url, supported_proxy
 from .retries import Retries
 
 if TYPE_CHECKING:
@@ -171,7 +171,7 @@ class HttpClient(BaseHttpClient):
                 # The requests of one user must not carry the cookies of another.
                 self._session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
             proxy = supported_proxy(url) if self._proxies else ""
-            if proxy and "@" not in proxy:
+            if proxy and "@" not in proxy and proxy == proxy_for_url(url):  # not if it has lost its TLS
                 proxy = await asyncio.to_thread(_with_netrc_credentials, proxy)
             timeouts = aiohttp.ClientTimeout(
                 timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout

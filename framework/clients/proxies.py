@@ -38,17 +38,22 @@ def proxy_for_url(url: str, *, by_default: bool = True, like_go: bool = False) -
     return proxy if "://" in proxy else f"http://{proxy}"
 
 
-def supported_proxy(url: str, *, by_default: bool = True) -> str:
-    """Like ``proxy_for_url``, but raises OSError unless the proxy speaks plain HTTP.
+def supported_proxy(url: str, *, by_default: bool = True, supports_tls: bool = True) -> str:
+    """Like ``proxy_for_url``, but raises OSError if the proxy cannot be used.
 
     A direct connection would bypass a filter, and plain HTTP to another kind of proxy would expose its credentials.
+    ``supports_tls`` says whether the caller can send a request for an http:// URL over TLS to the proxy.
     """
     if not (proxy := proxy_for_url(url, by_default=by_default)):
         return ""
     with suppress(ValueError):  # its message can contain a part of the password
         parts = urlsplit(proxy)
-        if parts.scheme == "http" and parts.hostname and parts.port != 0:
-            return proxy
+        if parts.scheme in ("http", "https") and parts.hostname and parts.port != 0:
+            if parts.scheme == "http" or (supports_tls and urlsplit(url).scheme == "http"):
+                return proxy
+            # Python's urllib opens tunnels without TLS, so many plain proxies are configured as https://.
+            if parts.username is None:
+                return f"http://{parts.netloc}{'' if parts.port else ':443'}"
     variable = f"{urlsplit(url).scheme.upper()}_PROXY"
     raise OSError(errno.EPROTONOSUPPORT, f"the proxy in {variable} is not supported: use the form http://HOST:PORT")
 

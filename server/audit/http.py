@@ -125,7 +125,7 @@ class HttpDevice:
 
     def _post(self, body: bytes) -> tuple[int, str, bytes]:
         """Post ``body`` and return the response's status, its Retry-After header, and its body."""
-        proxy = urllib.parse.urlsplit(supported_proxy(self._uri.geturl(), by_default=False))
+        proxy = urllib.parse.urlsplit(supported_proxy(self._uri.geturl(), by_default=False, supports_tls=False))
         connection, headers = self._connection or self._connect(proxy), dict(self._headers)
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
         if proxy.hostname and self._context is None:  # plain HTTP is sent to the proxy, without a tunnel

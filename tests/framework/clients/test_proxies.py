@@ -76,7 +76,7 @@ async def test_the_credentials_for_a_proxy_can_be_in_netrc(service, monkeypatch,
     assert seen == [("http://remote.test/a", "Basic YW5uOnMzY3JldA==")]
 
 
-@pytest.mark.parametrize("proxy", ["https://127.0.0.1:{}", "socks5://127.0.0.1:{}", "http://", "http://ann:s3cret/@"])
+@pytest.mark.parametrize("proxy", ["socks5://127.0.0.1:{}", "http://", "http://ann:s3cret/@"])
 async def test_nothing_is_sent_if_the_proxy_is_not_supported(service, monkeypatch, proxy):
     port, seen = service
     monkeypatch.setenv("http_proxy", proxy.format(port))
@@ -94,3 +94,28 @@ async def test_nothing_is_sent_if_the_proxy_is_not_supported(service, monkeypatc
         await asyncio.to_thread(device.write, [b"{}\n"])
     device.close()
     assert seen == [("/exempt", None)] * 2
+
+
+@pytest.mark.parametrize("kind", [HttpClient, StdlibHttpClient])
+@pytest.mark.parametrize(
+    ("scheme", "credentials", "start"),
+    [("https", "", b"CO"), ("https", "ann:s3cret@", b""), ("http", "ann:s3cret@", b"\x16\x03")],
+    ids=["plain tunnel", "rejected", "TLS handshake"],
+)
+async def test_an_https_proxy_gets_no_credentials_without_tls(monkeypatch, tmp_path, kind, scheme, credentials, start):
+    received, client = bytearray(), kind()
+
+    async def record(reader, writer):
+        received.extend(await reader.read(4096))
+        writer.close()
+
+    await asyncio.to_thread((tmp_path / "netrc").write_text, "machine 127.0.0.1 login ann password s3cret")
+    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
+    monkeypatch.setenv("no_proxy", "")
+    async with await asyncio.start_server(record, "127.0.0.1", 0) as proxy:
+        port = proxy.sockets[0].getsockname()[1]
+        monkeypatch.setenv(f"{scheme}_proxy", f"https://{credentials}127.0.0.1:{port}")
+        with pytest.raises(TransportError):
+            await client.request("GET", f"{scheme}://0.0.0.0:{port}/a")
+        await client.close()
+    assert (received[:2], b"authorization" in received.lower()) == (start, False)

@@ -6,6 +6,7 @@ Each test checks the harmless neighbour first, and then the exploit.
 from __future__ import annotations
 
 import json
+import socket
 import subprocess
 
 import pytest
@@ -71,6 +72,22 @@ def test_an_unsupported_proxy_is_not_bypassed(release):
     assert "/127.0.0.1" in seen
     with release.fixed():
         assert "/0.0.0.0" not in seen
+
+
+REQUEST_OF_A_SEAL = """
+import asyncio, sys
+from caveau.framework.clients.stdlib_http_client import StdlibHttpClient
+asyncio.run(StdlibHttpClient().request("GET", sys.argv[1]))
+"""
+
+
+def test_a_plain_proxy_may_have_an_https_url(release):
+    with socket.create_server(("127.0.0.1", 0)) as proxy:
+        proxy.settimeout(60)
+        port = proxy.getsockname()[1]
+        command = [*release.python, "-c", REQUEST_OF_A_SEAL, f"https://0.0.0.0:{port}/"]
+        with subprocess.Popen(command, env={"https_proxy": f"https://127.0.0.1:{port}"}), proxy.accept()[0] as client:
+            assert client.recv(7) == b"CONNECT"
 
 
 def test_another_spelling_does_not_select_an_alias_until_an_operator_chooses(api, release):
