@@ -252,13 +252,14 @@ def redacted_fields(listener: ListenerConfig) -> frozenset[str]:
     return frozenset(key for setting, keys in _REDACTED_FIELDS.items() if getattr(listener, setting) for key in keys)
 
 
+def redact_fields(fields: Mapping[str, object], hidden: frozenset[str]) -> dict[str, object]:
+    """Return ``fields`` with empty values for those in ``hidden``, unless they are meant for a caller with a token."""
+    return {key: "" if key in hidden and not fields.get("authenticated") else value for key, value in fields.items()}
+
+
 def redact_json(body: bytes, hidden: frozenset[str]) -> bytes:
     """Return a serialized status response with empty values for the fields in ``hidden``, at any depth."""
-
-    def redact(fields: dict[str, object]) -> dict[str, object]:
-        return {key: "" if key in hidden else value for key, value in fields.items()}
-
     try:
-        return json.dumps(json.loads(body, object_hook=redact)).encode()
+        return json.dumps(json.loads(body, object_hook=lambda fields: redact_fields(fields, hidden))).encode()
     except ValueError:
         return body

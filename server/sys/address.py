@@ -48,11 +48,15 @@ class AddressRoutes(RouteGroup):
     async def ui_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Read the public address for use in links. It is empty if none is set.
 
-        If other devices cannot use it, the response also has this node's api_addr.
+        If other devices cannot use it, the response also has this node's api_addr. With a valid token, it then has
+        authenticated=true, and redact_addresses does not apply.
         """
         url = self.setting.value.url
-        # A listener could not apply redact_addresses to a wrapped response.
-        if (url and not is_loopback(url)) or req.logical_request.wrap_ttl:
+        if url and not is_loopback(url):
+            return {"address": url}
+        if req.token is not None:  # The listener may be on another node, which cannot check the token.
+            return {"address": url, "api_addr": self.api_addr(), "authenticated": True}
+        if req.logical_request.wrap_ttl:  # A listener could not redact a wrapped response.
             return {"address": url}
         return {"address": url, "api_addr": self.api_addr()}
 

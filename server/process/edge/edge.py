@@ -37,7 +37,7 @@ from ...http import response_memory
 from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
-from ...http.response import HttpResponse, build_error_response, redact_json, redacted_fields
+from ...http.response import HttpResponse, build_error_response, redact_fields, redact_json, redacted_fields
 from .bodies import BodyReader, BodyRejected
 from .cross_origin import check_origin
 from .parsing import OPERATIONS, form_as_query, parse_api_path, parse_form, parse_query, pop_read_operation
@@ -218,7 +218,7 @@ class Edge:
 
     def _redact(self, response: Response) -> None:
         if isinstance(response.data, Mapping):
-            response.data = {key: "" if key in self._redacted else value for key, value in response.data.items()}
+            response.data = redact_fields(response.data, self._redacted)
         else:  # another node or process has rendered it
             response.body = response.body and redact_json(response.body, self._redacted)
 

@@ -628,8 +628,11 @@ async def test_a_listener_hides_api_addr_but_not_the_public_address(two, standby
     standby.core.role.standby_reads = standby_reads
     async with serving(standby, redact_addresses=True) as http:
         for prefix in ("", "team/"):
-            assert (await http.request("GET", f"/v1/{prefix}{path}")).json["data"] == public | {"api_addr": ""}
-        token = (await http.request("GET", f"/v1/{path}", x_vault_wrap_ttl="60")).json["wrap_info"]["token"]
+            response = await http.request("GET", f"/v1/{prefix}{path}", token="")
+            assert response.json["data"] == public | {"api_addr": ""}
+        for token, is_shown in ((active.root, True), ("invalid", False)):
+            assert bool((await http.request("GET", f"/v1/{path}", token=token)).json["data"]["api_addr"]) is is_shown
+        token = (await http.request("GET", f"/v1/{path}", token="", x_vault_wrap_ttl="60")).json["wrap_info"]["token"]
         assert (await http.request("POST", "/v1/sys/wrapping/unwrap", token=token)).json["data"] == public
 
 

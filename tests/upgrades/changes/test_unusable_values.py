@@ -10,8 +10,9 @@ import socket
 import subprocess
 
 import pytest
+import requests
 from caveau.tests.storage.seals.fake_kms import serve_json
-from caveau.tests.support.peers import caveau_server, clean_environment
+from caveau.tests.support.peers import caveau_server, clean_environment, free_port
 from caveau.tests.support.released import V0_5
 
 from .comparison import Api, compared_with
@@ -151,3 +152,17 @@ def test_the_agent_does_not_copy_the_target_of_a_link(release, run, tmp_path):
     with release.fixed():
         assert (tmp_path / "link").stat().st_mode & 0o777 == 0o600
         assert "not a symbolic link" in result.stdout + result.stderr
+
+
+def test_a_redacted_address_needs_a_token(release, tmp_path):
+    address, config = f"127.0.0.1:{free_port()}", tmp_path / "server.hcl"
+    config.write_text(f'listener "tcp" {{ address = "{address}", tls_disable = true, redact_addresses = true }}')
+    with caveau_server(f"-config={config}", program=release.command) as server:
+        url = f"http://{address}/v1/sys/internal/ui/address"
+        shown, *hidden = (
+            requests.get(url, headers={"X-Vault-Token": token}, timeout=120).json()["data"]["api_addr"]
+            for token in (server.token, "", "invalid")
+        )
+    assert shown == server.address
+    with release.fixed():
+        assert hidden == ["", ""]
