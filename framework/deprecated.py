@@ -37,7 +37,21 @@ class _Alias:
                 if override.replaced is not None:
                     return override.replaced.__get__(instance, owner)
                 return getattr(super(cls, target), self.new)
-        return getattr(target, self.new)
+        member = getattr(target, self.new)
+        if instance is None and inspect.iscoroutinefunction(inspect.getattr_static(owner, self.new)):
+            return self._unbound(member)
+        return member
+
+    def _unbound(self, method: Any) -> Any:
+        """Make ``Base.old(self)`` reach the plugin's own new method, as ``super().old()`` does."""
+
+        @wraps(method)
+        async def call(instance: object, /, *args: Any, **kwargs: Any) -> Any:
+            members = (vars(cls).get(self.new) for cls in type(instance).__mro__)
+            replaced = next((member.replaced for member in members if isinstance(member, _Override)), None)
+            return await (replaced or method).__get__(instance)(*args, **kwargs)
+
+        return call
 
 
 class _AssignableAlias(_Alias):
@@ -52,7 +66,7 @@ class _Override:
 
     def __init__(self, old: str, replaced: Any = None) -> None:
         self.old = old
-        self.replaced = replaced  # what the same class defines under the new name
+        self.replaced = replaced  # what the plugin defines under the new name
 
     def __get__(self, instance: object, owner: type) -> Any:
         return getattr(owner if instance is None else instance, self.old)
@@ -86,14 +100,14 @@ def _adapt(cls: type) -> None:
 
 
 def _apply_override(cls: type, old: str, new: str, *, defines_new: bool) -> None:
-    """Run ``old`` for each call of ``new``. Raises TypeError if that would skip the plugin's own ``new``."""
+    """Run ``old`` for each call of ``new``, unless that would skip the plugin's own ``new``."""
     if any(isinstance(vars(base).get(new), _Override) for base in cls.__mro__):
         return
-    if defines_new and old in _names_in(getattr(cls, new)):  # It calls the old one itself.
+    if defines_new and old in _reachable_names(cls, new):  # It calls the old one itself.
         return
-    if defines_new and "super" not in _names_in(getattr(cls, old)):
-        raise TypeError(f"{cls.__name__} overrides {new} twice: move the code of {old} into {new}")
-    setattr(cls, new, _Override(old, vars(cls).get(new)))
+    method = getattr(cls, old)
+    if not defines_new or "super" in _names_in(method) or inspect.iscoroutinefunction(method):
+        setattr(cls, new, _Override(old, inspect.getattr_static(cls, new) if defines_new else None))
 
 
 def _is_override(cls: type, old: str, new: str, *, defines_new: bool) -> bool:
@@ -111,9 +125,19 @@ def _is_override(cls: type, old: str, new: str, *, defines_new: bool) -> bool:
         return True
     if list(inspect.signature(method).parameters) != list(inspect.signature(inherited).parameters):
         return False
-    if defines_new or (new in names and not calls_base):  # It would bypass the new method, or call itself forever.
-        return False
+    if defines_new or (new in _reachable_names(cls, old) and not (calls_base and new in names)):
+        return False  # It would bypass the new method, or call itself forever.
     return inspect.iscoroutinefunction(method) and inspect.iscoroutinefunction(inherited)
+
+
+def _reachable_names(cls: type, method: str) -> set[str]:
+    """Return the names that a method uses, directly or through other methods of its class."""
+    names, pending = set[str](), [method]
+    while pending:
+        added = _names_in(inspect.getattr_static(cls, pending.pop(), None)) - names
+        names |= added
+        pending += added
+    return names
 
 
 def _names_in(function: Any) -> set[str]:

@@ -129,6 +129,19 @@ async def test_restrictions_under_both_names_apply(name):
         await Shop().get_role(None, name)
 
 
-def test_a_class_is_rejected_if_only_one_of_its_overrides_can_run():
-    with pytest.raises(TypeError, match="Plugin overrides get_role twice"):
-        plugin(role=restricted, get_role=on_its_own)
+async def test_both_overrides_run_if_the_old_one_names_its_base_class():
+    async def own(self, storage, name):
+        return [await Roles.get_role(self, storage, name)]
+
+    both = plugin(role=restricted, get_role=own)
+
+    class Extended(both):
+        __module__ = "shop"
+
+        async def get_role(self, storage, name):
+            return await super().get_role(storage, name)
+
+    for cls in (both, Extended, plugin(plugin(get_role=own), role=restricted)):
+        assert await cls().get_role(None, "ann") == [ROLE]
+        with pytest.raises(PermissionDenied):
+            await cls().get_role(None, "lost")

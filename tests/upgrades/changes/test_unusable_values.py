@@ -166,3 +166,36 @@ def test_a_redacted_address_needs_a_token(release, tmp_path):
     assert shown == server.address
     with release.fixed():
         assert hidden == ["", ""]
+
+
+PLUGINS = """
+import asyncio
+from caveau.auth.sdk import Context, StoredRole, StoredRoles
+from caveau.storage.inmem import InmemStore
+
+class WithHelper(StoredRoles):
+    stored = StoredRole
+
+    async def load(self, storage, name):
+        return await self.get_role(storage, name)
+
+    async def role(self, storage, name):
+        return await self.load(storage, name)
+
+class WithBoth(StoredRoles):
+    async def get_role(self, storage, name):
+        return "allowed"
+
+    async def role(self, storage, name):
+        return "denied" if name == "lost" else await StoredRoles.role(self, storage, name)
+
+for plugin, name in (WithHelper, "ann"), (WithBoth, "ann"), (WithBoth, "lost"):
+    print(asyncio.run(plugin(Context()).get_role(InmemStore(), name)))
+"""
+
+
+def test_the_restriction_of_a_plugin_applies_next_to_a_new_name(release):
+    *harmless, restricted = subprocess.check_output([*release.python, "-c", PLUGINS], text=True).split()
+    assert harmless == ["None", "allowed"]
+    with release.fixed():
+        assert restricted == "denied"
