@@ -32,6 +32,7 @@ from .wire import (
     BOOL,
     COMMA_STRINGS,
     COMMA_TEXT,
+    DURATION_TEXT,
     INT,
     LIMITS,
     MAP,
@@ -218,10 +219,11 @@ class Params:
         The result is empty for an invalid value, and for other types: as text, ``1.10`` differs from ``1.1``.
         """
         if (spec := cls._specs_by_key.get(name)) is not None:
-            schema = spec.wire.schema.get("items", spec.wire.schema)
+            wire = SECONDS if spec.wire.is_duration and value != "" else spec.wire
+            schema = wire.schema.get("items", wire.schema)
             if schema.get("type") in ("integer", "number", "boolean") or schema.get("format") == "duration":
                 with suppress(TypeError, ValueError, OverflowError):
-                    parsed = spec.wire.parse(value)
+                    parsed = wire.parse(value)
                     return set(parsed) if isinstance(parsed, list | tuple) else {parsed}
         return set()
 
@@ -320,7 +322,7 @@ def _spec(cls: type[Any], name: str, hint: Any, default: Any) -> Spec:
         metadata = default.metadata
         factory = None if default.default_factory is dataclasses.MISSING else default.default_factory
         default = default.default
-    plain = wire in (STRING, ANY_CASE, COMMA_TEXT) and not meta[0].choices
+    plain = wire in (STRING, ANY_CASE, COMMA_TEXT, DURATION_TEXT) and not meta[0].choices
     frozen = typing.get_origin(base) is tuple or not issubclass(cls, Params)
     return Spec(name, name.rstrip("_"), meta[0], wire, default, factory, plain, frozen, metadata)
 

@@ -28,6 +28,7 @@ class Wire:
     splits: bool = False  # whether a text with commas means several values
     normalize: Callable[[str], str] | None = None
     """For a name in a path: what the server applies to it before authorization. See ``name_wire``."""
+    is_duration: bool = False  # whether it is a duration, although its schema does not say so
 
 
 _GO_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
@@ -337,6 +338,7 @@ INT = Wire("int", {"type": "integer"}, _parse_int, int, normalize=_normalize_dec
 NUMBER = Wire("float", {"type": "number", "format": "float"}, _parse_number, float)
 BOOL = Wire("bool", {"type": "boolean"}, parse_bool, bool)
 SECONDS = Wire("duration (sec)", {"type": "string", "format": "duration"}, _parse_seconds, int)
+DURATION_TEXT = Wire(STRING.name, STRING.schema, STRING.parse, str, is_duration=True)  # which its handler parses
 SIGNED_SECONDS = Wire("signed duration (sec)", SECONDS.schema, lambda raw: whole_seconds(parse_duration(raw)), int)
 MOMENT = Wire("time", {"type": "string", "format": "date-time"}, parse_moment, lambda: None)
 COMMA_STRINGS = Wire("slice", {"type": "array", "items": {"type": "string"}}, _parse_comma_strings, list, splits=True)

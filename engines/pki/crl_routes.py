@@ -11,7 +11,7 @@ from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
-from ...framework.wire import parse_duration
+from ...framework.wire import DURATION_TEXT, parse_duration
 from . import crl_builder
 from .authorities import DEFAULT
 from .conditional_requests import conditional
@@ -22,14 +22,20 @@ _DER, _PEM = "application/pkix-crl", "application/x-pem-file"
 
 
 class CrlFields(Params):
-    expiry: Annotated[str, Field("How long CRLs are valid.")] = "72h"
+    expiry: Annotated[str, Field("How long CRLs are valid.", DURATION_TEXT)] = "72h"
     disable: Annotated[bool, Field("Disable CRLs: they are built without entries.")] = False
     ocsp_disable: Annotated[bool, Field("If true, disable the OCSP responder.")] = False
-    ocsp_expiry: Annotated[str, Field("How long OCSP responses are valid. 0 omits their nextUpdate time.")] = "12h"
+    ocsp_expiry: Annotated[
+        str, Field("How long OCSP responses are valid. 0 omits their nextUpdate time.", DURATION_TEXT)
+    ] = "12h"
     auto_rebuild: Annotated[bool, Field("Rebuild CRLs shortly before they expire, not after each revocation.")] = False
-    auto_rebuild_grace_period: Annotated[str, Field("How long before a CRL expires auto_rebuild replaces it.")] = "12h"
+    auto_rebuild_grace_period: Annotated[
+        str, Field("How long before a CRL expires auto_rebuild replaces it.", DURATION_TEXT)
+    ] = "12h"
     enable_delta: Annotated[bool, Field("Build delta CRLs between complete CRLs. Requires auto_rebuild.")] = False
-    delta_rebuild_interval: Annotated[str, Field("How often delta CRLs are rebuilt if anything was revoked.")] = "15m"
+    delta_rebuild_interval: Annotated[
+        str, Field("How often delta CRLs are rebuilt if anything was revoked.", DURATION_TEXT)
+    ] = "15m"
     allow_expired_cert_revocation: Annotated[bool, Field("Allow expired certificates to be revoked.")] = False
     max_crl_entries: Annotated[
         int, Field("Maximum number of entries in a CRL. Larger CRLs are not built. -1 means no limit.")

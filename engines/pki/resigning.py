@@ -14,7 +14,7 @@ from ...framework.formats import base64text
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update
-from ...framework.wire import LIST, STRINGS, parse_duration, parse_moment
+from ...framework.wire import DURATION_TEXT, LIST, STRINGS, parse_duration, parse_moment
 from . import crl_builder, der, pem
 from .crl_builder import CrlContents
 from .crl_store import CrlStore
@@ -27,7 +27,7 @@ from .x509_extensions import Extensions
 class CrlRequest(PathIssuer):
     crl_number: Annotated[int, Field("Number of the new CRL.")] = 0
     delta_crl_base_number: Annotated[int, Field("Number of the base CRL of a delta CRL. -1 means a complete CRL.")] = -1
-    next_update: Annotated[str, Field("Validity period of the new CRL, such as 72h.")] = "72h"
+    next_update: Annotated[str, Field("Validity period of the new CRL, such as 72h.", DURATION_TEXT)] = "72h"
     format: Annotated[str, Field("Format of the new CRL: pem, or der (in base64).")] = "pem"
 
 

@@ -26,7 +26,7 @@ from ...framework.params import Field, NoParams, Params
 from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
-from ...framework.wire import SECONDS, parse_duration
+from ...framework.wire import DURATION_TEXT, SECONDS, parse_duration
 from .crl_store import CrlStore
 from .revocation_store import delete_revocations, parse_certificate, read_revocations
 from .store import CERTIFICATES, REVOKED
@@ -67,7 +67,7 @@ class TidyFields(Params):
         int, Field("How long to keep ACME accounts after their last order or certificate has expired.", SECONDS)
     ] = 2592000
     page_size: Annotated[int, Field("Number of certificates to check before each pause.")] = 1000
-    pause_duration: Annotated[str, Field("Length of each pause, such as 1s.")] = "0s"
+    pause_duration: Annotated[str, Field("Length of each pause, such as 1s.", DURATION_TEXT)] = "0s"
 
 
 class AutoTidyFields(TidyFields):

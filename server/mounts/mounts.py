@@ -68,7 +68,7 @@ def _parse_ttl(raw: Any) -> int | None:
     return whole_seconds(seconds)
 
 
-_TTL = Wire("duration (sec)", {"type": "string"}, _parse_ttl, lambda: None)
+_TTL = Wire("duration (sec)", {"type": "string"}, _parse_ttl, lambda: None, is_duration=True)
 _Names: TypeAlias = "tuple[str, ...] | None"
 _LIST = COMMA_STRINGS
 

@@ -11,7 +11,7 @@ from typing import Annotated, NamedTuple, TypeAlias
 from ....framework import Field, Params, Response, update
 from ....framework.errors import InvalidRequest, PermissionDenied
 from ....framework.toolkit.limits import min_limit
-from ....framework.wire import PAIRS, STRINGS, parse_duration, whole_seconds
+from ....framework.wire import DURATION_TEXT, PAIRS, STRINGS, parse_duration, whole_seconds
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..expiry.ttl import Lifetime, calculate_ttl
@@ -40,11 +40,14 @@ class CreateParams(Params):
         default_factory=dict
     )
     display_name: Annotated[str, Field("Name of the token in audit logs.")] = ""
-    ttl: Annotated[str, Field("Lifetime of the token.")] = ""
-    lease: Annotated[str, Field("Deprecated alias of ttl.", deprecated=True)] = ""
-    explicit_max_ttl: Annotated[str, Field("Maximum lifetime, including renewals.")] = ""
+    ttl: Annotated[str, Field("Lifetime of the token.", DURATION_TEXT)] = ""
+    lease: Annotated[str, Field("Deprecated alias of ttl.", DURATION_TEXT, deprecated=True)] = ""
+    explicit_max_ttl: Annotated[str, Field("Maximum lifetime, including renewals.", DURATION_TEXT)] = ""
     period: Annotated[
-        str, Field("Creates a periodic token, whose TTL is reset to this value at each renewal. Requires sudo.")
+        str,
+        Field(
+            "Creates a periodic token, whose TTL is reset to this value at each renewal. Requires sudo.", DURATION_TEXT
+        ),
     ] = ""
     renewable: Annotated[bool, Field("If true, the token can be renewed.")] = True
     num_uses: Annotated[int, Field("Maximum number of uses; 0 for no limit.")] = 0

@@ -61,6 +61,18 @@ def test_a_denied_number_is_denied_in_any_spelling(api, release):
             assert reply.status == 403
 
 
+def test_a_denied_duration_is_denied_in_any_spelling(api, release):
+    rule = 'path "*" { capabilities = ["update"], denied_parameters = { ttl = ["1h"], max_lease_ttl = ["1h"] } }'
+    api.write("sys/policies/acl/new", {"policy": rule})
+    token = api.token("new")
+    for path, name in (("auth/token/create", "ttl"), ("sys/mounts/secret/tune", "max_lease_ttl")):
+        for harmless in ("61m", ""):
+            api.write(path, {name: harmless}, token)
+        reply = api.call("POST", path, {name: "1h0m0s"}, token)
+        with release.fixed():
+            assert reply.status == 403
+
+
 def test_an_unsupported_proxy_is_not_bypassed(release):
     seen = []
     with serve_json(lambda request, body: seen.append(request.path)) as address:
