@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import os
 import stat
+import sys
 from pathlib import Path
 
 from ..framework.host.files import write_private
@@ -13,6 +14,7 @@ from ..server.config import ConfigError
 from .config import FileTemplateConfig
 
 _DEFAULT_MODE = 0o644
+_MAX_LINKS = 40
 
 
 class Destination:
@@ -66,11 +68,31 @@ class Destination:
 def read_regular_file(path: Path) -> bytes:
     """Read a destination in order to copy it. Raises OSError, or ValueError if it is not a regular file.
 
-    A user who can write to its directory could link it to a file that only the agent may read.
+    A user who can write to one of its directories could link it to a file that only the agent may read.
     """
-    entry = path.lstat()
+    entry, link_owners = (path.lstat(), set[int]()) if sys.platform == "win32" else _inspect(path)
+    if link_owners - {entry.st_uid}:
+        raise ValueError(f"{path} must not lead through a symbolic link of a user who does not own the file")
     if stat.S_ISREG(entry.st_mode):
         with path.open("rb") as file:
             if os.path.samestat(entry, os.fstat(file.fileno())):  # it was not replaced meanwhile
                 return file.read()
     raise ValueError(f"{path} must be a regular file, and not a symbolic link")
+
+
+def _inspect(path: Path) -> tuple[os.stat_result, set[int]]:
+    """Return ``path.lstat()``, and the owners of the links to directories that lead there, except root and this user.
+
+    Each directory is opened relative to the previous one, so that nobody can swap it for a link after its check.
+    """
+    flags = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW
+    names, owners, directory = list(path.parent.parts), list[int](), None
+    with contextlib.ExitStack() as stack:
+        while names:
+            entry = os.lstat(name := names.pop(0), dir_fd=directory)
+            if stat.S_ISLNK(entry.st_mode) and len(owners) < _MAX_LINKS:
+                owners.append(entry.st_uid)
+                names[:0] = Path(os.readlink(name, dir_fd=directory)).parts
+            else:
+                stack.callback(os.close, directory := os.open(name, flags, dir_fd=directory))
+        return os.lstat(path.name, dir_fd=directory), set(owners) - {0, os.geteuid()}

@@ -6,6 +6,7 @@ Each test checks the harmless neighbour first, and then the exploit.
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 
@@ -164,6 +165,21 @@ def test_the_agent_does_not_copy_the_target_of_a_link(release, run, tmp_path):
     with release.fixed():
         assert (tmp_path / "link").stat().st_mode & 0o777 == 0o600
         assert "not a symbolic link" in result.stdout + result.stderr
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can give files away")
+def test_the_agent_does_not_append_through_the_link_of_another_user(release, run, tmp_path):
+    config = AGENT.replace('"regular"', '"own/regular"').replace('"link"', '"own/foreign/token"')
+    for name, text in {"agent.hcl": config, "token": "root", "regular": "leaf "}.items():
+        (tmp_path / name).write_text(text)
+    (tmp_path / "token").chmod(0o600)
+    for name in ("own", "foreign"):
+        (tmp_path / name).symlink_to(tmp_path)
+    os.lchown(tmp_path / "foreign", 4242, 4242)
+    run("agent", "-config=agent.hcl", "-exit-after-auth")
+    assert (tmp_path / "regular").read_text() == "leaf CA"
+    with release.fixed():
+        assert (tmp_path / "token").stat().st_mode & 0o777 == 0o600
 
 
 def test_a_redacted_address_needs_a_token(release, tmp_path):
