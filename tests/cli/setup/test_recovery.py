@@ -103,16 +103,3 @@ def test_the_ca_certificate_for_clients_survives_a_damaged_issuer(home):
     home.damage("*/authorities", mask=3)
     assert home.setup().returncode == 0
     assert file.read_bytes() == certificate != b""
-
-
-@pytest.mark.slow
-def test_a_new_password_revokes_the_sessions_of_a_deleted_alias(home):
-    with home.serving():
-        home.log_in()
-        alias = home.caveau("list", "identity/entity-alias/id").stdout.split()[-1]
-        assert home.caveau("delete", f"identity/entity-alias/id/{alias}").returncode == 0
-        assert home.caveau("secrets", "list").returncode == 0
-    assert home.setup("-new-password").returncode == 0
-    with home.serving():
-        assert "403" in home.caveau("secrets", "list").stderr
-        assert home.log_in().returncode == 0

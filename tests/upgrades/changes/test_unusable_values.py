@@ -9,9 +9,11 @@ import json
 import os
 import socket
 import subprocess
+from pathlib import Path
 
 import pytest
 import requests
+from caveau.tests.cli.setup.test_recovery import Home
 from caveau.tests.storage.seals.fake_kms import serve_json
 from caveau.tests.support.peers import caveau_server, clean_environment, free_port
 from caveau.tests.support.released import V0_5
@@ -227,3 +229,69 @@ def test_the_restriction_of_a_plugin_applies_next_to_a_new_name(release):
     assert harmless == ["None", "allowed"]
     with release.fixed():
         assert restricted == "denied"
+
+
+def test_a_revocation_finds_each_spelling_that_has_left_an_entity(api, release):
+    api.write("sys/auth/approle", {"type": "approle", "config": {"case_sensitive_alias": True}})
+    accessor = api.read("sys/auth/approle")["accessor"]
+
+    def survives(names, revoked):
+        former, tokens, entities = api.write("identity/entity").data["id"], {}, {}
+        for name in names:
+            role = {"role_id": name, "bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"}
+            api.write(f"auth/approle/role/{name.encode().hex()}", role)
+            alias = {"name": name, "mount_accessor": accessor}
+            api.write("identity/entity-alias", alias | {"canonical_id": former})
+            tokens[name] = api.write("auth/approle/login", {"role_id": name}, "").auth["client_token"]
+            entities[name] = api.write("identity/entity").data["id"]
+            api.write("identity/entity-alias", alias | {"canonical_id": entities[name]})
+        api.write(f"identity/entity/id/{entities[revoked]}/lost-phone")
+        return [name for name in names if api.accepts(tokens[name])]
+
+    assert survives(["bob", "eve"], "bob") == ["eve"]
+    remaining = survives(["Ann", "ann"], "Ann")
+    with release.fixed():
+        assert "Ann" not in remaining
+
+
+RECORD_BUDGETS = """
+import runpy, sys
+from caveau.server.http.body_budget import BodyBudget
+
+def record(budget, *arguments, path=sys.argv.pop(1), hold=BodyBudget.hold, **options):
+    with open(path, "a") as file:
+        print(id(budget), file=file)
+    return hold(budget, *arguments, **options)
+
+BodyBudget.hold = record
+runpy.run_module("caveau", run_name="__main__")
+"""
+
+
+def test_an_invalid_token_does_not_use_the_memory_of_users(release, tmp_path):
+    with caveau_server(program=[*release.python, "-c", RECORD_BUDGETS, str(tmp_path / "budgets")]) as server:
+        body = b"otp=a&encoded_token=AA&" + b"\1" * 60_000 + b"=1"  # a warning repeats the name, with long escapes
+        for path, token in (("tools/random", server.token), ("decode-token", ""), ("decode-token", "invalid")):
+            headers = {"X-Vault-Token": token, "Content-Type": "application/x-www-form-urlencoded"}
+            assert requests.post(f"{server.address}/v1/sys/{path}", body, headers=headers, timeout=120).ok
+    user, anonymous, invalid = (tmp_path / "budgets").read_text().split()
+    assert user != anonymous
+    with release.fixed():
+        assert invalid == anonymous
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(Path("/run/systemd/system").exists(), reason="would change this machine's own services")
+def test_a_new_password_revokes_the_sessions_of_a_deleted_alias(release, tmp_path):
+    home = Home(tmp_path, release.command)
+    with home.serving():
+        home.log_in()
+        alias = home.caveau("list", "identity/entity-alias/id").stdout.split()[-1]
+        assert home.caveau("delete", f"identity/entity-alias/id/{alias}").returncode == 0
+        assert home.caveau("secrets", "list").returncode == 0
+    assert home.setup("-new-password").returncode == 0
+    with home.serving():
+        result = home.caveau("secrets", "list")
+        assert home.log_in().returncode == 0
+    with release.fixed():
+        assert "403" in result.stderr
