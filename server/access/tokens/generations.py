@@ -20,6 +20,7 @@ from typing import Final, Self
 
 import orjson
 
+from ....framework.errors import DamagedEntry
 from ....framework.memo import Memo
 from ....framework.records import record_class
 from ....framework.storage import ReadView, View
@@ -134,7 +135,10 @@ class TokenGenerations:
 
     async def batch_expiry(self, view: ReadView, namespace: str, entity_id: str) -> float:
         """Return a time by which the entity's batch tokens expire. Releases before 0.6.0 did not record theirs."""
-        return float(await view.get(batch_expiry_key(namespace, entity_id)) or 0)
+        try:
+            return float(await view.get(batch_expiry_key(namespace, entity_id)) or 0)
+        except DamagedEntry:  # It only informs a report, so it must prevent neither a revocation nor a login.
+            return float("inf")
 
     async def record_batch_token(self, view: View, token: TokenEntry) -> None:
         expiry = token.creation_time + token.creation_ttl

@@ -339,6 +339,9 @@ async def test_batch_tokens_are_reported_only_while_the_user_may_have_one(server
     assert await is_reported()
     server.clock.advance(33 * 86400)
     assert not await is_reported()
+    await damage(server, f"batch-expiry/{server.ann}")
+    assert await is_reported()
+    assert await batch_login(server)
 
 
 async def test_a_batch_token_of_an_earlier_release_is_revoked_by_its_creation_time(server):
