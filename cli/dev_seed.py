@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from ..framework.formats import yamltext
-from ..server.maintenance.apply.documents import Loader
+from ..server.maintenance.apply.documents import Loader, whitespace_advice
 from . import files, terminal
 from .errors import CommandError
 
@@ -25,7 +25,7 @@ def load_seed(path: str) -> Mapping[str, Mapping[str, Any]]:
             secrets = Loader(text, path, terminal.warn).get_single_data()
         json.dumps(secrets)
     except (ValueError, yaml.YAMLError, RecursionError) as error:
-        raise CommandError(f"{path} is neither JSON nor YAML: {error}", 1) from None
+        raise CommandError(f"{path} is neither JSON nor YAML: {error}{whitespace_advice(text, error)}", 1) from None
     except TypeError as error:  # such as !!binary
         raise CommandError(f"{path} contains a value that cannot be stored in a secret: {error}", 1) from None
     if not isinstance(secrets, dict) or not all(isinstance(data, dict) for data in secrets.values()):

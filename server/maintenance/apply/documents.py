@@ -16,6 +16,9 @@ from .entry import ConfigFilesError
 
 _YAML_LINE_WIDTH = 110
 _AMBIGUOUS_TAG = "!ambiguous"
+_BOOLEAN_LOOKALIKES = ("True", "TRUE", "False", "FALSE")
+_MISPLACED_NO_BREAK_SPACE = re.compile(r"[ -]*\xa0|[ -]*[^\s:]+:\xa0")
+_NO_BREAK_SPACE_ADVICE = "has a no-break space (U+00A0), which YAML reads as text. Replace it with a normal space"
 _SCIENTIFIC_NOTATION = re.compile(r"-?[1-9]([eE]-?[0-9]|(\.[0-9]+)?[eE][-+][0-9]{1,3}|\.[0-9]+[eE][0-9])")
 
 
@@ -42,7 +45,7 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
     """A YAML loader that resolves only JSON's scalars: numbers, true, false and null. Other scalars stay strings.
 
     YAML 1.1 would also convert the password ``0123`` to 83, ``12:30`` to 750, and ``no`` to false. For the same
-    reason, ``48151e62`` and ``2412.1980`` stay strings, with a warning about the file ``name``.
+    reason, ``48151e62``, ``2412.1980`` and ``TRUE`` stay strings, with a warning about the file ``name``.
     """
 
     yaml_implicit_resolvers: dict[Any, Any] = {}  # noqa: RUF012  # declared so in the base class
@@ -53,14 +56,25 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
 
     def resolve(self, kind: type[yaml.Node], value: str, implicit: Any) -> str:
         tag: str = super().resolve(kind, value, implicit)
+        if value in _BOOLEAN_LOOKALIKES and implicit[0]:
+            return _AMBIGUOUS_TAG
         return _AMBIGUOUS_TAG if tag.endswith((":int", ":float")) and not _is_plain_number(value) else tag
 
     def construct_ambiguous(self, node: yaml.ScalarNode) -> str:
+        kind, form = "number", "its shortest form, such as 19.9 for 19.90"
+        if node.value in _BOOLEAN_LOOKALIKES:
+            kind, form = "boolean", "true or false in lowercase"
         self._warn(  # The warning omits the value, because it may be a password.
-            f"{self._name}:{node.start_mark.line + 1}: a value that looks like a number is sent as text. For text, "
-            "quote it. For a number, write its shortest form, such as 19.9 for 19.90"
+            f"{self._name}:{node.start_mark.line + 1}: a value that looks like a {kind} is sent as text. For text, "
+            f"quote it. For a {kind}, write {form}"
         )
         return str(node.value)
+
+    def construct_text(self, node: yaml.ScalarNode) -> str:
+        text = str(self.construct_scalar(node))
+        if not node.style and _MISPLACED_NO_BREAK_SPACE.match(text):
+            self._warn(f"{self._name}:{node.start_mark.line + 1}: this line {_NO_BREAK_SPACE_ADVICE}")
+        return text
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Construct a mapping with string keys. Duplicate keys are rejected, unless they come from a merge (``<<``)."""
@@ -77,6 +91,7 @@ class Loader(getattr(yaml, "CSafeLoader", yaml.SafeLoader)):  # type: ignore[mis
 
 
 Loader.add_constructor(_AMBIGUOUS_TAG, Loader.construct_ambiguous)
+Loader.add_constructor("tag:yaml.org,2002:str", Loader.construct_text)
 for _kind, _form, _first in (
     ("int", "-?(0|[1-9][0-9]*)", "-0123456789"),
     ("float", r"-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?", "-0123456789"),
@@ -151,11 +166,31 @@ def parse(name: str, text: str, warn: Callable[[str], None] = lambda warning: No
         raise ConfigFilesError(f"{name}:{error.line}: {error.message}") from None
     except yaml.MarkedYAMLError as error:
         line = f":{error.problem_mark.line + 1}" if error.problem_mark else ""
-        raise ConfigFilesError(f"{name}{line}: {error.problem or error}") from None
+        raise ConfigFilesError(f"{name}{line}: {error.problem or error}{whitespace_advice(text, error)}") from None
     except RecursionError:
         raise ConfigFilesError(f"{name}: the document is nested too deeply") from None
     except (ValueError, yaml.YAMLError, TypeError) as error:
         raise ConfigFilesError(f"{name}: {error}") from None
+
+
+def whitespace_advice(text: str, error: Exception) -> str:
+    """Return a suffix for a YAML error that names an invisible character which may have caused it, or else ""."""
+    if not isinstance(error, yaml.scanner.ScannerError | yaml.parser.ParserError) or not error.problem_mark:
+        return ""
+    lines = text.splitlines()[: error.problem_mark.line + 1]
+    if lines and re.match(r"[ -]*\t", lines[-1]):
+        return f". Line {len(lines)} is indented with a tab. Replace it with spaces"
+    # The parser reads on after a no-break space, and often fails only on a later line.
+    for number, line in enumerate(lines, 1):
+        if _MISPLACED_NO_BREAK_SPACE.match(line):
+            return f". Line {number} {_NO_BREAK_SPACE_ADVICE}"
+    return ""
+
+
+def _reject_no_break_space(node: yaml.Node) -> None:
+    """Raise ValueError if a no-break space has turned an object's fields into a path or a string."""
+    if isinstance(node, yaml.ScalarNode) and not node.style and _MISPLACED_NO_BREAK_SPACE.match(node.value):
+        raise ValueError(f"line {node.start_mark.line + 1} {_NO_BREAK_SPACE_ADVICE}")
 
 
 def _parse_yaml(name: str, text: str, warn: Callable[[str], None]) -> Iterator[DocumentItem]:
@@ -167,9 +202,12 @@ def _parse_yaml(name: str, text: str, warn: Callable[[str], None]) -> Iterator[D
             if isinstance(document, yaml.ScalarNode) and not document.value:
                 continue  # nothing but comments
             if not isinstance(document, yaml.MappingNode):
+                _reject_no_break_space(document)
                 raise ValueError("the document must be a mapping from API paths to the fields of each object")
             loader.flatten_mapping(document)
             for key, node in document.value:
+                _reject_no_break_space(key)
+                _reject_no_break_space(node)
                 value = loader.construct_object(node, deep=True)
                 json.dumps(value)  # raises TypeError for what no request can contain, such as !!binary
                 yield DocumentItem(str(key.value), value, key.start_mark.line + 1)

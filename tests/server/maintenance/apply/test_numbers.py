@@ -5,8 +5,8 @@ from caveau.cli import values
 from caveau.server.maintenance.apply.documents import as_yaml, parse
 
 
-@pytest.mark.parametrize("text", ["48151e62", "2412.1980", "1e234567", "-0", "1.10", "9" * 24])
-def test_yaml_keeps_what_a_number_would_change(text):
+@pytest.mark.parametrize("text", ["48151e62", "2412.1980", "1e234567", "-0", "1.10", "9" * 24, "TRUE", "False"])
+def test_yaml_keeps_what_a_conversion_would_change(text):
     warnings = []
     assert next(parse("a.yaml", f"a:\n  - {text}\n  - '{text}'", warnings.append)).value == [text, text]
     assert [warning.split()[0] for warning in warnings] == ["a.yaml:2:"]
