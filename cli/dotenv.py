@@ -1,9 +1,10 @@
 """Reads and writes ``.env`` files with the quoting rules of Docker Compose.
 
-A file that `parse` accepts has the same values in Compose. A line is rejected if its value would depend on the shell's
-environment, or if a part of it would be lost. ``python-dotenv`` cannot be used, because its rules for ``$`` and for
-backslashes differ from Compose's. The UI has the same code in ``ui/src/secrets/dotenv.ts``, and both are tested with
-``ui/tests/secrets/dotenv-vectors.json``.
+A file that `parse` accepts has the same values in Compose, except that Compose cannot read CR line endings.
+
+A line is rejected if its value would depend on the shell's environment, or if a part of it would be lost.
+``python-dotenv`` cannot be used, because its rules for ``$`` and for backslashes differ from Compose's. The UI has the
+same code in ``ui/src/secrets/dotenv.ts``, and both are tested with ``ui/tests/secrets/dotenv-vectors.json``.
 """
 
 from __future__ import annotations
@@ -22,6 +23,10 @@ _ASSIGNMENT = re.compile(
     rf"(?:export[ \t]+|(?!export[ \t]))({_NAME.pattern})[{_INLINE_SPACE}]*(?:=|:(?![^{_SPACE}]))([{_INLINE_SPACE}]*)"
 )
 _QUOTED = {quote: re.compile(rf"{quote}([^{quote}\\]*(?:\\.[^{quote}\\]*)*){quote}", re.DOTALL) for quote in "'\""}
+_QUOTED_ASSIGNMENT = re.compile(
+    rf"^[ \t]*(?:export[ \t]+)?{_NAME.pattern}[ \t]*=[ \t]*(?:{'|'.join(each.pattern for each in _QUOTED.values())})",
+    re.DOTALL | re.MULTILINE,
+)
 _ESCAPE = re.compile(r"""\\([abfnrtv$"\\]|0[0-9]{0,3})""")
 _CHARACTER_BY_ESCAPE = dict(zip('abfnrtv"\\', '\a\b\f\n\r\t\v"\\', strict=True)) | {"$": "$$"}
 _VARIABLE = "[_A-Za-z\u017f\u212a][_A-Za-z0-9\u017f\u212a]*"  # Go's case folding adds the long s and the Kelvin sign.
@@ -51,13 +56,30 @@ class DotenvError(ValueError):
     """A file cannot be read or written. The message has one line for each problem, and never contains a value."""
 
 
-def parse(text: str, warn: Callable[[str], None] = lambda warning: None) -> dict[str, str]:
+class UnresolvedError(DotenvError):
+    """The only problem is that values refer to variables from outside the file, or use a form such as ``${A:-b}``."""
+
+
+def without_quoted_values(text: str) -> str:
+    """Remove each ``NAME="value"``, so that a file within a value does not decide the format of the whole text."""
+    return _QUOTED_ASSIGNMENT.sub("", text)
+
+
+def parse(
+    text: str, warn: Callable[[str], None] = lambda warning: None, *, skip_unresolved: bool = False
+) -> dict[str, str]:
     """Return the variables in a ``.env`` file. Raises DotenvError with the number of each ambiguous line.
 
-    ``warn`` is called once if some values include text that other tools read as a comment.
+    ``warn`` is called once if some values include text that other tools read as a comment, and once with the names
+    that ``skip_unresolved`` has omitted instead of raising UnresolvedError.
     """
-    parser = _Parser(text.removeprefix("\ufeff"))
+    text = text.removeprefix("\ufeff")
+    if "\n" not in text.strip() and "\r" in without_quoted_values(text.strip()):
+        text = text.replace("\r", "\n")
+    parser = _Parser(text, skip_unresolved)
     variables = parser.parse()
+    if parser.skipped_names:
+        warn(f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}")
     if parser.names_with_comment:
         warn(
             f"As in Docker Compose, # and the text after it are part of the value of "
@@ -135,15 +157,21 @@ def _unescape(match: re.Match[str]) -> str:
 
 
 class _Parser:
-    def __init__(self, text: str) -> None:
+    def __init__(self, text: str, skip_unresolved: bool) -> None:
+        self._skip_unresolved = skip_unresolved
         self._text, self._position = text, 0
-        self._variables: dict[str, str] = {}
+        self._variables: dict[str, str | None] = {}  # None for a skipped variable
         self._expanded_characters = 0
         self.names_with_comment: list[str] = []
+
+    @property
+    def skipped_names(self) -> list[str]:
+        return [name for name, value in self._variables.items() if value is None]
 
     def parse(self) -> dict[str, str]:
         """Read all assignments. After a problem, continue on the next line so that all problems are reported."""
         problems: list[str] = []
+        only_unresolved = True
         while self._position < len(self._text) and len(problems) < _MAX_PROBLEMS:
             start = self._position
             if skipped := _BLANK_OR_COMMENT.match(self._text, start):
@@ -154,9 +182,10 @@ class _Parser:
             except DotenvError as error:
                 line_number = self._text.count("\n", 0, start) + 1
                 problems.append(f"line {line_number}: {error}")
+                only_unresolved &= isinstance(error, UnresolvedError)
         if problems:
-            raise DotenvError("\n".join(problems))
-        return self._variables
+            raise (UnresolvedError if only_unresolved else DotenvError)("\n".join(problems))
+        return {name: value for name, value in self._variables.items() if value is not None}
 
     def _read_rest_of_line(self) -> str:
         start, end = self._position, self._text.find("\n", self._position)
@@ -172,7 +201,14 @@ class _Parser:
         name, space = assignment.groups()
         self._position = assignment.end()
         quote = self._text[self._position : self._position + 1]
-        value = self._read_quoted(quote) if quote in _QUOTED else self._read_unquoted(name, follows_space=bool(space))
+        try:
+            value = (
+                self._read_quoted(quote) if quote in _QUOTED else self._read_unquoted(name, follows_space=bool(space))
+            )
+        except UnresolvedError:
+            if not self._skip_unresolved:
+                raise
+            value = None
         if self._variables.setdefault(name, value) != value:
             raise DotenvError(f"{name} already has a different value. Remove one of the two lines.")
 
@@ -204,7 +240,7 @@ class _Parser:
             return "$"
         value = self._variables.get(reference[1] or reference[2] or "")
         if value is None:
-            raise DotenvError(
+            raise UnresolvedError(
                 "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the "
                 "value in single quotes."
             )

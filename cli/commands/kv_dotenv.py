@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from typing import Any
 
-from .. import dotenv, files, terminal, values
+from .. import dotenv, files, import_formats, terminal, values
 from ..command import ONE, Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -18,8 +19,13 @@ def import_(run: Invocation) -> int:
     """Run ``kv import``: add the variables in a file to a secret, or with ``-replace``, make them its only fields."""
     file = run.args[1]
     source = "standard input" if file == "-" else file
+    if run.flags.get_bool("replace") and run.flags.get_bool("skip-unresolved"):
+        raise CommandError("-replace cannot be used with -skip-unresolved, because it would delete skipped fields.", 1)
     try:
-        data: dict[str, Any] = dotenv.parse(files.read_verbatim(file), terminal.warn)
+        data: dict[str, Any] = _parse_file(run, file)
+    except dotenv.UnresolvedError as error:
+        advice = "To import the other variables, add -skip-unresolved."
+        raise CommandError(f"Nothing was imported from {source}:\n{error}\n{advice}", 1) from None
     except dotenv.DotenvError as error:
         raise CommandError(f"Nothing was imported from {source}:\n{error}", 1) from None
     if not data:
@@ -33,6 +39,17 @@ def import_(run: Invocation) -> int:
     with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, {"data": data, "options": options} if location.version == 2 else data)
     return print_write_response(run, secret, path, location)
+
+
+def _parse_file(run: Invocation, file: str) -> dict[str, str]:
+    text = files.read_verbatim(file).removeprefix("\ufeff")
+    if (fields := import_formats.parse_kubernetes_secret(text)) is not None:
+        return fields
+    flags = [
+        f"-{name}={run.flags.get_string(name)}" for name in ("address", "namespace", "mount") if run.flags.is_set(name)
+    ]
+    import_formats.reject_other_formats(text, "FILE" if file == "-" else file, shlex.join([*flags, run.args[0]]))
+    return dotenv.parse(text, terminal.warn, skip_unresolved=run.flags.get_bool("skip-unresolved"))
 
 
 def export(run: Invocation) -> int:
@@ -75,13 +92,21 @@ IMPORT = Command(
     import_,
     "Stores the variables in a .env file as the fields of a secret, and keeps its other fields. The file is read\n"
     "with the quoting rules of Docker Compose. If a line is ambiguous, nothing is stored. Use - as FILE to read\n"
-    "standard input.\n\n"
+    "standard input. FILE can also be a Kubernetes Secret in JSON.\n\n"
     "    $ caveau kv import -mount=secret immich .env",
     usage="[options] KEY FILE",
     arity=Arity(2, 2),
     formats=True,
     field=True,
-    flags=(MOUNT, Flag("replace", "bool", "Remove the fields that are not in the file. Needs no read permission.")),
+    flags=(
+        MOUNT,
+        Flag("replace", "bool", "Remove the fields that are not in the file. Needs no read permission."),
+        Flag(
+            "skip-unresolved",
+            "bool",
+            "Skip and list the variables with a reference such as ${HOME}, and import the rest.",
+        ),
+    ),
 )
 
 EXPORT = Command(

@@ -42,6 +42,17 @@ def test_an_ambiguous_line_is_reported_with_its_number_and_without_its_value(vec
     assert "hunter2" not in str(error.value)
 
 
+def test_cr_ends_a_line_only_in_a_file_without_other_line_endings():
+    assert parse("# note\rA=\rB='1\r2' # note\rC=3\r") == {"A": "", "B": "1\n2", "C": "3"}
+    assert parse("A='1\r2'\r\n") == {"A": "1\r2"}
+
+
+@pytest.mark.parametrize("text", ["A=1\nA=$HOME", "A=$HOME\nA=1", "KEY=first line\nsecond line"])
+def test_skipping_references_does_not_accept_other_ambiguous_lines(text):
+    with pytest.raises(DotenvError, match="line 2"):
+        parse(text, skip_unresolved=True)
+
+
 def test_values_are_quoted_only_as_much_as_needed():
     for vector in VECTORS["rendered"]:
         assert render({"A": vector["value"]}) == vector["text"]

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 import json
+import shlex
+import subprocess
 
 import pytest
+from caveau.tests.support.tools import require
 
 pytestmark = pytest.mark.peer
 
@@ -52,3 +55,40 @@ def test_nothing_is_stored_or_printed_if_part_of_it_would_be_wrong(caveau, path)
     assert caveau("kv", "get", "-field=A", path).out == "1"
     result = caveau("kv", "export", path)
     assert (result.code, result.out, "rename 'my name'" in result.err) == (1, "", True)
+
+
+def test_the_rest_of_a_file_with_unresolved_references_is_imported_on_request(caveau, path):
+    text = "DATA=${HOME}/data\nDB=$DATA/db\nPORT=${PORT:-80}\nUSER=ann\n"
+    assert "add -skip-unresolved" in caveau("kv", "import", path, "-", stdin=text).err
+    assert caveau("kv", "import", "-skip-unresolved", "-replace", path, "-", stdin=text).code == 1
+    assert "DATA, DB, PORT" in caveau("kv", "import", "-skip-unresolved", path, "-", stdin=text).err
+    assert caveau("kv", "export", path).out == "USER=ann\n"
+
+
+def test_a_kubernetes_secret_is_decoded(caveau, path):
+    def import_(**sections):
+        return caveau("kv", "import", path, "-", stdin=json.dumps({"apiVersion": "v1", "kind": "Secret", **sections}))
+
+    assert "kubectl get secret" in caveau("kv", "import", path, "-", stdin="apiVersion: v1\nkind: Secret").err
+    for value, problem in (("/w==", "is binary"), ("a!", "not base64"), (1, "to strings")):
+        assert problem in import_(data={"C": value}).err
+    assert import_(data={"A": "w6k=", "B": "YQ=="}, stringData={"B": "b"}).code == 0
+    assert caveau("kv", "export", path).out == "A='é'\nB=b\n"
+
+
+@pytest.mark.parametrize(("name", "text"), [
+    ("my app.env", "A='pa$s'\n"), (".env.production", "A='pa$s'\n"), ("a.yaml", "A: pa$s"), ("a.json", '{"A": "pa$s"}'),
+    ("secret.yaml", "apiVersion: v1\nkind: Secret\ndata:\n  A: cGEkcw=="),
+])  # fmt: skip
+def test_a_sops_file_is_rejected_with_a_pipe_that_imports_it(caveau, path, tmp_path, monkeypatch, name, text):
+    require("sops", "age-keygen")
+    key = subprocess.check_output(["age-keygen"], text=True)
+    monkeypatch.setenv("SOPS_AGE_KEY", key)
+    recipient = subprocess.check_output(["age-keygen", "-y"], input=key, text=True).strip()
+    (file := tmp_path / name).write_text(text)
+    subprocess.run(["sops", "encrypt", "--age", recipient, "--in-place", file], check=True)
+    result = caveau("kv", "import", "-mount=dotenv", "app", str(file))
+    assert (result.code, caveau("kv", "export", path).out) == (1, "")
+    decrypt, store = map(shlex.split, result.err.strip().splitlines()[-1].split("|"))
+    caveau(*store[1:], stdin=subprocess.check_output(decrypt, text=True))
+    assert caveau("kv", "export", path).out == "A='pa$s'\n"
