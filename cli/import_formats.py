@@ -40,6 +40,10 @@ def reject_other_formats(text: str, file: str, destination: str) -> None:
             "This file is a Kubernetes manifest. Import one Secret at a time, as JSON:\n\n"
             f"    kubectl get secret NAME -o json | caveau kv import {destination} -"
         )
+    if text.lstrip().startswith("{"):
+        raise DotenvError(
+            'This file looks like JSON, but is not one valid Kubernetes Secret. Store other JSON with "caveau kv put".'
+        )
 
 
 def parse_kubernetes_secret(text: str) -> dict[str, str] | None:

@@ -70,6 +70,7 @@ def test_a_kubernetes_secret_is_decoded(caveau, path):
         return caveau("kv", "import", path, "-", stdin=json.dumps({"apiVersion": "v1", "kind": "Secret", **sections}))
 
     assert "kubectl get secret" in caveau("kv", "import", path, "-", stdin="apiVersion: v1\nkind: Secret").err
+    assert "looks like JSON" in import_(kind="List").err
     for value, problem in (("/w==", "is binary"), ("a!", "not base64"), (1, "to strings")):
         assert problem in import_(data={"C": value}).err
     assert import_(data={"A": "w6k=", "B": "YQ=="}, stringData={"B": "b"}).code == 0
