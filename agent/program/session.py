@@ -8,7 +8,7 @@ from math import inf
 from typing import Any
 
 from ...cli import token_store, values
-from ...cli.client import APIError, Client, ClientError, is_vault_error
+from ...cli.client import APIError, Client, ClientError
 from ...cli.client_settings import Settings
 from ...cli.machine_credentials import MachineCredential, load_credential
 from ...cli.transport import Headers, Response, TransportError
@@ -74,10 +74,11 @@ class _ServerOnlyClient(Client):
     def _send(self, method: str, url: str, headers: Headers, content: bytes | None) -> Response:
         response = self._connection._send(method, url, headers, content)
         with suppress(ValueError):
-            body = values.loads(response.body)
-            is_envelope = isinstance(body, dict) and {"request_id", "lease_id"} <= body.keys()
-            if is_envelope or (response.status >= 400 and is_vault_error(body)):
-                return response
+            match values.loads(response.body):
+                case {"request_id": _, "lease_id": _}:
+                    return response
+                case {"errors": [*errors]} if response.status >= 400 and all(isinstance(text, str) for text in errors):
+                    return response
         raise TransportError(f"the response with status {response.status} is not from the server")
 
 

@@ -111,7 +111,13 @@ def test_a_service_starts_while_the_server_is_sealed_down_or_silent(host):
 
 
 def test_an_error_page_of_a_proxy_is_not_a_denial(host):
-    for status, body in [(403, b"<h1>No</h1>"), (404, b""), (403, b'{"errors": [{"code": 1}]}'), (200, b'{"up": 0}')]:
+    for status, body in [
+        (403, b"<h1>No</h1>"),
+        (404, b""),
+        (403, b'{"errors": [{"code": 1}]}'),
+        (403, b'{"data": {"reason": "banned"}}'),
+        (200, b'{"up": 0}'),
+    ]:
         with serving(StubResponse(status, body)) as proxy:
             host.point_to(proxy.address)
             assert_starts_offline(host)
