@@ -108,9 +108,11 @@ class Runner:
                 case int(code):
                     return code
                 case Failure() as event:
-                    failure = event
-                    if failure.is_denial or not self._copies:
-                        raise CommandError(failure.message, failure.exit_code)
+                    if not self._copies:
+                        raise CommandError(event.message, event.exit_code)
+                    failure = failure if failure and failure.is_denial else event
+                case _ if failure and failure.is_denial:
+                    raise CommandError(failure.message, failure.exit_code)
                 case None:
                     deadline = inf  # Without a copy, a slow server is better than none.
                     with contextlib.suppress(OSError):

@@ -134,6 +134,16 @@ def test_a_denial_deletes_the_copy(host, command):
         host.point_to(f"http://{REFUSING_ADDRESS}")
 
 
+def test_one_start_deletes_the_copies_of_all_denied_secrets(host):
+    secrets = {f"secret/more/{number}": {"PW": "more"} for number in range(10)}
+    flags = [f"-secret={path}" for path in secrets]
+    host.server.seed(secrets)
+    host.server.write("sys/policies/acl/more", {"policy": 'path "secret/data/more/*" { capabilities = ["read"] }'})
+    assert (host.run(*flags, *PRINT).returncode, len(host.copies())) == (0, 11)
+    host.as_owner("policy", "delete", "more")
+    assert (host.run(*flags, *PRINT).returncode, len(host.copies())) == (1, 1)
+
+
 def test_a_damaged_copy_is_not_used_and_is_replaced(host):
     (copy,) = host.copies()
     copy.write_bytes(copy.read_bytes()[:-1])
