@@ -102,11 +102,11 @@ class Watcher:
             fields = fields.get("data")
         if response.get("wrap_info") or not isinstance(fields, dict):
             raise SecretNotFound("the server returned no fields, because the secret is destroyed or needs an approval")
+        if is_kv := engine in ("kv", "generic"):
+            response["data"] = None  # Its editor could otherwise schedule the next read, by imitating a static role.
         held = HeldSecret.from_response(response, fields, self._clock(), self._interval, RENEWAL_THRESHOLD)
         self._held[path] = held
-        self._update_copy(
-            path, fields if self._keeps_copies and engine in ("kv", "generic") and not held.lease else None
-        )
+        self._update_copy(path, fields if self._keeps_copies and is_kv and not held.lease else None)
 
     def _update_copy(self, path: str, fields: dict[str, Any] | None) -> None:
         """Save a machine's copy of a secret. Without ``fields``, delete it, and without ``path``, all copies."""

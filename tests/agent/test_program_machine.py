@@ -178,6 +178,16 @@ def test_a_command_that_exits_gets_changes_after_an_outage_a_new_token_and_a_new
         host.wait_for("fourth")
 
 
+def test_the_fields_of_a_secret_cannot_postpone_its_rotation(host):
+    host.server.write("sys/mounts/plain", {"type": "kv"})
+    host.server.write("sys/policies/acl/more", {"policy": 'path "plain/db" { capabilities = ["read"] }'})
+    host.server.write("plain/db", {"PW": "first", "rotation_period": 1, "ttl": 10**8})
+    with host.watch("-secret=plain/db"):
+        host.wait_for("first")
+        host.server.write("plain/db", {"PW": "second"})
+        host.wait_for("second")
+
+
 def test_an_env_file_exists_while_a_command_needs_it_and_replaces_only_its_own(host):
     file = host.directory / ".env"
     with host.watch("-env-file=.env") as watching:
