@@ -91,8 +91,10 @@ def test_the_child_gets_only_its_secrets_and_the_copy_is_encrypted(host):
 
 
 @pytest.mark.parametrize(
-    "name", ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "DOCKER_HOST", "CONTAINER_HOST", "https_proxy"]
-)
+    "name",
+    ["COMPOSE_FILE", "COMPOSE_PROJECT_NAME", "DOCKER_HOST", "CONTAINER_HOST", "https_proxy", "BORG_PASSCOMMAND",
+     "RSYNC_CONNECT_PROG", "PIP_INDEX_URL", "LOCALDOMAIN", "VAULT_CONFIG_PATH"],
+)  # fmt: skip
 def test_a_secret_cannot_redirect_the_host(name):
     assert rejection_reason(name, protects_host=True)
     assert not rejection_reason("DOCKER_INFLUXDB_INIT_PASSWORD", protects_host=True)
