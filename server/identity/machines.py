@@ -154,7 +154,7 @@ class MachineRoutes(RouteGroup):
         machine, warnings = await self._find(req, self._mount(p.mount), p.name), list[str]()
         if p.revoke:
             await _destroy_secret_ids(req, machine)
-            warnings += (await self._revoke_sessions(req, machine))[1]
+            warnings += (await self._revoke_sessions(req, machine))[1] + await _detached_entity_warnings(req, machine)
         else:
             forbid_revocation_quota(req.logical_request)
         if machine.role["secret_id_ttl"] or machine.role["secret_id_num_uses"]:
@@ -171,7 +171,14 @@ class MachineRoutes(RouteGroup):
         read and delete the role, and to delete its alias. An entity that has other aliases is kept, and loses only its
         sessions from this auth method.
         """
-        machine, subrequests = await self._find(req, self._mount(p.mount), p.name), Subrequests(req)
+        machine = await self._find(req, self._mount(p.mount), p.name)
+        warnings = await _detached_entity_warnings(req, machine)
+        response = await self._remove(req, machine)
+        response.warnings = [*warnings, *response.warnings]
+        return response
+
+    async def _remove(self, req: CoreRequest, machine: _Machine) -> Response:
+        subrequests = Subrequests(req)
         await subrequests.send("delete", machine.role_path)
         report: dict[str, Any] = {
             "disabled_webhooks": [], "name": machine.name, "not_revoked": [], "readable_secrets": [],
@@ -294,6 +301,22 @@ async def _visible_role_names(req: CoreRequest, mount: Mount, warnings: dict[str
     if names is None or len(visible) < len(names):
         warnings["The list may be incomplete, because you do not have permission to read all AppRoles."] = None
     return visible
+
+
+async def _detached_entity_warnings(req: CoreRequest, machine: _Machine) -> list[str]:
+    """Warn if the entity machine-NAME is not the role's, for example after a change of the role ID.
+
+    Its tokens are not revoked, because only the name suggests that it has belonged to this machine.
+    """
+    name = f"machine-{machine.name}"
+    with suppress(NotFound, PermissionDenied):
+        entity_id = (await Subrequests(req).send("read", f"identity/entity/name/{name}")).data["id"]
+        if machine.entity is None or machine.entity.id != entity_id:
+            return [
+                f"The tokens of the entity {name} were not revoked, because it has no alias for the current role ID. "
+                f"If it has belonged to this machine, run: caveau write -f identity/entity/id/{entity_id}/offboard"
+            ]
+    return []
 
 
 async def _secret_id_accessors(req: CoreRequest, machine: _Machine, limit: int) -> list[str]:

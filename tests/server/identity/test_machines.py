@@ -221,6 +221,20 @@ async def test_a_role_that_never_logged_in_gets_a_code_and_can_be_removed(server
         await server.call("read", ROLE)
 
 
+@pytest.mark.parametrize("logs_in_again", [False, True])
+@pytest.mark.parametrize(("action", "data"), [("remove", {}), ("join-code", {"revoke": True})])
+async def test_tokens_from_an_earlier_role_id_are_reported(server, action, data, logs_in_again):
+    credential = await redeem(server, await add(server))
+    token = await session(server, credential)
+    await server.call("update", f"{ROLE}/role-id", {"role_id": "new"})
+    if logs_in_again:
+        await session(server, credential | {"role_id": "new"})
+    warning = (await server.call("update", f"{NAS}/{action}", data)).warnings[0]
+    assert "machine-nas were not revoked" in warning
+    await server.call("update", warning.split()[-1])
+    assert not await server.alive(token)
+
+
 async def test_removing_keeps_a_user_who_shares_the_entity(server):
     ann, added = await add_user(server, "ann", allow("kv/bank")), await add(server, grants={})
     merge = {"from_entity_ids": [added.data["entity_id"]], "to_entity_id": ann}
