@@ -49,11 +49,11 @@ class HeldSecret:
         elif "certificate" in data and isinstance(data.get("expiration"), int):
             next_plan = plan_renewal(now, max(data["expiration"] - time.time(), 1.0), 0, False, threshold)
         elif data.keys() & {"rotation_period", "rotation_schedule"} and isinstance(data.get("ttl"), int):
-            next_plan = RenewalPlan(now + data["ttl"] + 1, False, 0)  # a static role's password, rotated on a schedule
+            next_plan = RenewalPlan(now + max(data["ttl"], 0) + 1, False, 0)  # when a static role's password is rotated
         elif "secret_id" in data and isinstance(data.get("secret_id_ttl"), int) and data["secret_id_ttl"]:
             next_plan = plan_renewal(now, data["secret_id_ttl"], 0, False, threshold)
         else:
-            next_plan = plan_reread(now, min(ttl, interval) if ttl else interval)
+            next_plan = plan_reread(now, min(ttl, interval) if ttl > 0 else interval)
         token = str(auth.get("client_token") or "")
         return cls(value, next_plan, lease, token, ttl, str(auth.get("accessor") or ""))
 

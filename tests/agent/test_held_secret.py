@@ -1,0 +1,12 @@
+"""When the agent and ``caveau run`` read a secret again."""
+
+from __future__ import annotations
+
+import pytest
+from caveau.agent.held_secret import HeldSecret
+
+
+@pytest.mark.parametrize("fields", [{"ttl": -5}, {"ttl": -5, "rotation_period": 1}])
+def test_a_negative_ttl_in_a_kv_secret_causes_no_busy_loop(fields):
+    held = HeldSecret.from_response({"data": fields, "lease_duration": -5}, fields, now=0, interval=60, threshold=0.8)
+    assert held.plan.due >= 1
