@@ -93,6 +93,11 @@ class Browser:
         text: str = _webdriver_request("POST", f"{self._session}/execute/sync", script)
         return text
 
+    @property
+    def warnings(self) -> str:
+        """The server's warnings that the web UI shows about saved changes."""
+        return str(self.run("return document.querySelector('[aria-label=Warnings]')?.innerText ?? ''"))
+
     def wait_for_text(self, text: str) -> None:
         """Wait until the page contains a text."""
         until(lambda: text in self.text, problem=lambda: f"{text!r} is not on the page:\n{self.text}")

@@ -62,6 +62,7 @@ def add_application(page, title, fields):
     page.toggle("family")
     page.click("Add application")
     page.wait_for_text("Test the login")
+    assert not page.warnings
 
 
 def copy(page, label):

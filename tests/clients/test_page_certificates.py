@@ -34,6 +34,7 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
         accessible()
         page.press("Enter")
         page.wait_for_text("The certificate for nas.home.lan is ready.")
+        assert not page.warnings
         accessible()
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")
     certificate = x509.load_pem_x509_certificate(download_content(page, "Download certificate"))

@@ -275,6 +275,29 @@ def test_two_gitlab_jobs_of_one_repository_have_separate_access(page, client, pa
         client.write("auth/ci-staging/login", role="staging", jwt=issuer.sign(page_server.address, ref_type="tag"))
 
 
+def test_an_issuer_can_have_a_certificate_from_a_pki_mount(page, client, page_server, issuer, tmp_path):
+    client.sys.enable_secrets_engine("pki", "empty")
+    client.sys.enable_secrets_engine("pki")
+    client.write("pki/root/generate/internal", common_name="Home CA", key_type="ec")
+    client.write("pki/roles/git", allow_any_name=True, key_type="ec", ttl="1h")
+    issued = client.write("pki/issue/git", common_name="git", ip_sans="127.0.0.1")["data"]
+    (tmp_path / "git.pem").write_text(f"{issued['certificate']}\n{issued['private_key']}")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(tmp_path / "git.pem")
+    issuer.socket = context.wrap_socket(issuer.socket, server_side=True)
+    issuer.address = issuer.address.replace("http:", "https:")
+    choose_folder(page, "builds")
+    fill_ci_role(page, "GitLab CI", "build", issuer.address)
+    page.click("Create role")
+    page.wait_for_text("its certificate authority under More settings")
+    page.choose("The CA at pki/")
+    page.click("Create role")
+    page.wait_for_text("The role build is ready.")
+    assert not page.warnings
+    token = issuer.sign(page_server.address, project_path="house/shop", ref="main", ref_type="branch")
+    assert client.write("auth/ci-build/login", role="build", jwt=token)["auth"]["client_token"]
+
+
 OWN_CA_CONFIG = """
 listener "tcp" {{
   address               = "127.0.0.1:{port}"
@@ -332,6 +355,7 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     for name in ("ann", "ben"):
         client.write(f"auth/userpass/users/{name}", password="correct horse battery")
         logins[name] = client.write(f"auth/userpass/login/{name}", password="correct horse battery")["auth"]
+    client.sys.create_or_update_policy("kept", 'path "kept" { capabilities = ["read"] }')
     client.write("identity/group/name/operators", member_entity_ids=[logins["ann"]["entity_id"]], policies=["kept"])
     open_guide(page, "Log in with SSH certificates")
     page.click("Create CA")
@@ -356,6 +380,7 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     page.run("window.fetch = realFetch")
     page.click("Give access")
     page.wait_for_text("Access given to operators.")
+    assert not page.warnings
     assert client.read("identity/group/name/operators")["data"]["policies"] == ["kept", "ssh-admins"]
     run(copy(page, "Command that adds the key"), tmp_path, shell)
     run('mkdir .ssh; for key in host .ssh/id_ed25519; do ssh-keygen -q -t ed25519 -N "" -f $key; done', tmp_path, shell)
@@ -396,7 +421,9 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     postgresql.psql(f'CREATE DATABASE "{database}" OWNER guide_owner')
     postgresql.psql(
         f'SET ROLE guide_owner; REVOKE CONNECT ON DATABASE "{database}" FROM PUBLIC; CREATE SCHEMA {quoted_schema}; '
-        f"CREATE TABLE {quoted_schema}.orders (id serial)",
+        f"CREATE TABLE {quoted_schema}.orders (id serial); "
+        # PostgreSQL prefers this function to its own format(), unless the call names the schema.
+        "CREATE FUNCTION public.format(text, name, text) RETURNS text LANGUAGE sql AS $$ SELECT 'hijacked' $$",
         database,
     )
 
@@ -450,6 +477,7 @@ def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_s
     page.toggle("machine-shop (machine)")
     page.click("Give access")
     page.wait_for_text("Access given to machine-shop (machine).")
+    assert not page.warnings
     assert client.sys.get_capabilities("database/creds/shop-write", token=machine_token)["capabilities"] == ["read"]
     assert client.read("database/config/shop")["data"]["allowed_roles"] == ["shop-read", "shop-write"]
     client.sys.disable_secrets_engine("database")  # revokes the leases

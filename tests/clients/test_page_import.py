@@ -74,3 +74,18 @@ def test_the_columns_of_any_table_can_be_assigned(page, accessible, tmp_path):
         page.click("Müller")
         page.click("Show password")
         page.wait_for_text('geh"eim')
+
+
+def test_a_dotenv_file_becomes_one_secret(page, accessible, client, tmp_path):
+    (tmp_path / "sops.env").write_text("PASSWORD=ENC[AES256_GCM,data:YQ==,type:str]\n")
+    (tmp_path / ".env").write_text("# Photos, videos\nDATA=${HOME}/data\nPASSWORD='a,b$c'\nEMPTY=\n")
+    page.run("location.hash = '#/import'")
+    page.upload("File", tmp_path / "sops.env")
+    page.wait_for_text("| caveau kv import")
+    page.upload("File", tmp_path / ".env")
+    page.wait_for_text("DATA will not be imported.")
+    page.fill("Name", "services/photos")
+    accessible()
+    page.click("Import 1 secret")
+    page.wait_for_text("1 secret imported")
+    assert client.read("secret/data/services/photos")["data"]["data"] == {"PASSWORD": "a,b$c", "EMPTY": ""}

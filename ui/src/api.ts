@@ -252,10 +252,11 @@ export const uploadFile = async (path: string, content: Blob): Promise<void> =>
 
 export const WARNINGS_EVENT = "caveau-warnings";
 
-/** POST a change, and have `ServerWarnings` show the response's warnings. */
-export async function save<T = Data>(path: string, body: Data): Promise<ApiResponse<T>> {
+/** POST a change, and have `ServerWarnings` show the response's warnings, except those that match `ignored`. */
+export async function save<T = Data>(path: string, body: Data, ignored?: RegExp): Promise<ApiResponse<T>> {
   const response = await apiRequest<T>("POST", path, body);
-  globalThis.dispatchEvent?.(new CustomEvent(WARNINGS_EVENT, { detail: { [path]: response.warnings } }));
+  const warnings = response.warnings.filter((warning) => !ignored?.test(warning));
+  globalThis.dispatchEvent?.(new CustomEvent(WARNINGS_EVENT, { detail: { [path]: warnings } }));
   return response;
 }
 

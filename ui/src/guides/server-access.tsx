@@ -22,7 +22,7 @@ export interface ServerAccess {
 export const CA_FILE = "caveau-ca.pem";
 
 /** Return the CA chain of the server's TLS certificate if the server issues that certificate itself, or else "". */
-async function fetchServerCa(): Promise<string> {
+export async function fetchServerCa(): Promise<string> {
   const mount = await fetchServerCaMount();
   if (!mount) return "";
   const path = `${encodePath(mount.replace(/\/*$/, "/"))}cert/ca_chain`;

@@ -4,9 +4,7 @@ import { Card } from "../components/card";
 import { Collapsible } from "../components/collapsible";
 import { DescriptionList } from "../components/description-list";
 import { ErrorMessage } from "../components/error-message";
-import type { ParsedExport } from "./item";
-import { parseExportFile } from "./parse";
-import type { CsvTable } from "./table";
+import { type ParsedFile, parseExportFile } from "./parse";
 
 /** How to export from each password manager. */
 const EXPORT_INSTRUCTIONS: [string, string][] = [
@@ -27,14 +25,14 @@ const EXPORT_INSTRUCTIONS: [string, string][] = [
 ];
 
 /** Renders the file picker, and parses the selected export in the browser. */
-export function ChooseFile({ onParsed }: { onParsed: (parsed: ParsedExport | CsvTable) => void }): JSX.Element {
+export function ChooseFile({ onParsed }: { onParsed: (parsed: ParsedFile) => void }): JSX.Element {
   const [error, setError] = useState<Error | null>(null);
   const id = useId();
   const handleFile = async (file: File | undefined): Promise<void> => {
     if (!file) return;
     setError(null);
     try {
-      onParsed(parseExportFile(new Uint8Array(await file.arrayBuffer())));
+      onParsed(parseExportFile(new Uint8Array(await file.arrayBuffer()), file.name));
     } catch (failure) {
       setError(failure as Error);
     }
@@ -47,12 +45,7 @@ export function ChooseFile({ onParsed }: { onParsed: (parsed: ParsedExport | Csv
       </p>
       <div class="field">
         <label for={id}>File</label>
-        <input
-          id={id}
-          type="file"
-          accept=".json,.xml,.1pux,.zip,.csv,.txt"
-          onChange={(event) => void handleFile(event.currentTarget.files?.[0])}
-        />
+        <input id={id} type="file" onChange={(event) => void handleFile(event.currentTarget.files?.[0])} />
       </div>
       <ErrorMessage error={error} />
       <Collapsible label="How to export from your password manager">

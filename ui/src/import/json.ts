@@ -1,3 +1,4 @@
+import { otherFormatAdvice } from "../secrets/import-formats";
 import { type BitwardenExport, parseBitwarden } from "./bitwarden";
 import { type EnpassExport, parseEnpass } from "./enpass";
 import { ImportError, type ParsedExport } from "./item";
@@ -5,8 +6,10 @@ import { type KeeperExport, parseKeeper } from "./keeper";
 import { parseProtonPass, type ProtonPassExport } from "./protonpass";
 
 /** Detect the product from a JSON export's keys, and parse it. Throws ImportError if it is unsupported. */
-export function parseJsonExport(text: string): ParsedExport {
+export function parseJsonExport(text: string, fileName = ""): ParsedExport {
   const file = JSON.parse(text) as object;
+  const advice = ("sops" in file || "apiVersion" in file) && otherFormatAdvice(JSON.stringify(file, null, 1), fileName);
+  if (advice) throw new ImportError(advice);
   if ("vaults" in file) return parseProtonPass(file as ProtonPassExport);
   if ("records" in file) return parseKeeper(file as KeeperExport);
   if ("AUTHENTIFIANT" in file) {

@@ -1,11 +1,14 @@
 // Detects an export's format from its content and calls the matching parser.
 
 import { parseArchive } from "./archive";
+import { type DotenvFile, parseDotenvFile } from "./dotenv";
 import { decodeText } from "./encoding";
 import { ImportError, type ParsedExport } from "./item";
 import { parseJsonExport } from "./json";
 import { parseKeePassXml } from "./keepass";
 import { type CsvTable, parseTable } from "./table";
+
+export type ParsedFile = ParsedExport | CsvTable | DotenvFile;
 
 const startsWithBytes = (bytes: Uint8Array, ...magic: number[]): boolean =>
   magic.every((byte, index) => bytes[index] === byte);
@@ -31,7 +34,7 @@ const UNSUPPORTED_FORMATS: [RegExp, string][] = [
 ];
 
 /** Choose a parser by magic bytes or leading text. Throws ImportError with advice for known unsupported formats. */
-function detectAndParse(bytes: Uint8Array): ParsedExport | CsvTable {
+function detectAndParse(bytes: Uint8Array, fileName: string): ParsedFile {
   if (startsWithBytes(bytes, 0x50, 0x4b, 0x03, 0x04)) return parseArchive(bytes);
   if (startsWithBytes(bytes, 0x03, 0xd9, 0xa2, 0x9a)) {
     throw new ImportError(
@@ -47,14 +50,16 @@ function detectAndParse(bytes: Uint8Array): ParsedExport | CsvTable {
   const advice = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(trimmed))?.[1];
   if (advice) throw new ImportError(advice);
   if (trimmed.startsWith("<")) return parseKeePassXml(trimmed);
-  if (/^(\{|\[\s*\{)/.test(trimmed)) return parseJsonExport(trimmed);
+  if (/^(\{|\[\s*\{)/.test(trimmed)) return parseJsonExport(trimmed, fileName);
+  const dotenv = parseDotenvFile({ text, encodingGuessed }, fileName);
+  if (dotenv) return dotenv;
   return { ...parseTable(text), encodingGuessed }; // untrimmed: a leading tab is an empty first cell
 }
 
-/** Parse a file into items or, for CSV, into a table whose columns still need mapping. Throws ImportError. */
-export function parseExportFile(bytes: Uint8Array): ParsedExport | CsvTable {
+/** Parse a file into items, variables, or a table whose columns still need mapping. Throws ImportError. */
+export function parseExportFile(bytes: Uint8Array, fileName = ""): ParsedFile {
   try {
-    return detectAndParse(bytes);
+    return detectAndParse(bytes, fileName);
   } catch (error) {
     if (error instanceof ImportError) throw error;
     throw new ImportError("This file is damaged or incomplete. Export it again.");

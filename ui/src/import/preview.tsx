@@ -1,5 +1,5 @@
 import { FileKey } from "lucide-preact";
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 import { Card } from "../components/card";
 import { Collapsible } from "../components/collapsible";
@@ -23,6 +23,10 @@ import { type ImportOutcome, importSecrets } from "./write";
 
 interface Props {
   source: ParsedExport;
+  /** Set for a .env file. */
+  variableCount?: number;
+  /** Shown at the start of the form. */
+  children?: ComponentChildren;
   /** Returns to the file picker. */
   onRestart: () => void;
 }
@@ -31,7 +35,7 @@ const pluralize = (count: number, singular: string, plural = `${singular}s`): st
   `${count} ${count === 1 ? singular : plural}`;
 
 /** Previews the secrets to import, lets the user choose a destination, runs the import and shows its result. */
-export function ImportPreview({ source, onRestart }: Props): JSX.Element {
+export function ImportPreview({ source, variableCount, children, onRestart }: Props): JSX.Element {
   const destinations = useQuery(async () => findWritableLocations((await listKvMounts()).map(toKvMount)), []);
   const [selectedIndex, setSelectedIndex] = useState("0");
   const [folder, setFolder] = useState("");
@@ -42,7 +46,10 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
     const planned = planImport(source.items, (destination?.folder ?? "") + folder);
     return { ...planned, skipped: [...source.skipped, ...planned.skipped] };
   }, [source, folder, destination]);
-  const entries = pluralize(secrets.length + skipped.length, "entry", "entries");
+  const isDotenv = variableCount !== undefined;
+  const entries = isDotenv
+    ? pluralize(variableCount, "variable")
+    : pluralize(secrets.length + skipped.length, "entry", "entries");
   const allSkipped = [...skipped, ...source.skippedParts];
   useUnsavedChangesWarning(!outcome);
   return (
@@ -68,6 +75,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
               outcome={outcome}
               entryCountText={entries}
               skipped={allSkipped}
+              mayBeInUse={isDotenv}
               onRestart={onRestart}
             />
           );
@@ -77,9 +85,10 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
         return (
           <Card title={`${pluralize(secrets.length, "secret")} will be imported`}>
             <p>
-              {source.product ? `This ${source.product} export` : "This CSV file"} has {entries}.
+              {source.product ? `This ${source.product} export` : `This ${isDotenv ? ".env" : "CSV"} file`} has{" "}
+              {entries}.
             </p>
-            {allSkipped.length ? (
+            {allSkipped.length && !isDotenv ? (
               <Collapsible label={`Not imported: ${allSkipped.length}`}>
                 <SkippedList skipped={allSkipped} />
               </Collapsible>
@@ -90,6 +99,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
               hideSubmit={!secrets.length}
               onCancel={onRestart}
             >
+              {children}
               <div class="sides">
                 {options.length > 1 ? (
                   <Select
@@ -103,7 +113,7 @@ export function ImportPreview({ source, onRestart }: Props): JSX.Element {
                   label="Folder"
                   value={folder}
                   onValueChange={setFolder}
-                  hint="Folders from your file are created inside this folder. Existing secrets are not changed."
+                  hint={`${isDotenv ? "" : "Folders from your file are created inside this folder. "}Existing secrets are not changed.`}
                 />
               </div>
               {doneCount ? <progress value={doneCount} max={secrets.length} aria-label="Import progress" /> : null}

@@ -16,6 +16,8 @@ interface Props {
   entryCountText: string;
 
   skipped: SkippedItem[];
+  /** Whether a service may still read the file. */
+  mayBeInUse: boolean;
   onRestart: () => void;
 }
 
@@ -25,6 +27,7 @@ export function ImportResult({
   outcome: { written, alreadyExisted, failed },
   entryCountText,
   skipped,
+  mayBeInUse,
   onRestart,
 }: Props): JSX.Element {
   return (
@@ -32,7 +35,7 @@ export function ImportResult({
       <p>The file has {entryCountText}.</p>
       <p>
         <strong>
-          Delete the exported file {failed.length || skipped.length ? "once you no longer need it" : "now"}
+          Delete the file {mayBeInUse || failed.length || skipped.length ? "once you no longer need it" : "now"}
         </strong>
         , because it contains your passwords in plain text.
       </p>

@@ -1,6 +1,6 @@
 // API calls for the issuers and roles of a PKI mount.
 
-import { encodePath, get, listKeys, listWithInfo, post } from "../api";
+import { encodePath, get, listKeys, listWithInfo, post, save } from "../api";
 import { listMounts } from "../engines/mounts";
 import { requireAbsent } from "../guides/changes";
 import { listCertificates } from "./certificates-api";
@@ -69,13 +69,15 @@ export async function createRootCa({ mount, name, domains, ttl }: RootCaOptions)
   if (!mountExists) {
     await post(`sys/mounts/${encodePath(path)}`, { type: "pki", description: name, config: { max_lease_ttl: ttl } });
   }
-  await post(`${encodePath(path)}/root/generate/internal`, {
+  const settings = {
     common_name: name,
     key_type: "ec",
     ttl,
     // The server may need a certificate for localhost from its own CA.
     ...(domains.length ? { permitted_dns_domains: [...domains, "localhost"] } : {}),
-  });
+  };
+  // Every new mount gets this warning, but devices that install a root CA have no missing certificate to fetch.
+  await save(`${encodePath(path)}/root/generate/internal`, settings, /authority information access/);
 }
 
 export interface RoleSettings {

@@ -5,6 +5,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import type { Data } from "../api";
 import { Button } from "../components/button";
+import { Checkbox } from "../components/checkbox";
 import { Dialog } from "../components/dialog";
 import { saveFile } from "../components/download";
 import { Field } from "../components/field";
@@ -12,6 +13,7 @@ import { Form } from "../components/form";
 import { showErrorToast, showToast } from "../components/toast";
 import { verbatim } from "../translation";
 import { parseDotenv, renderDotenv } from "./dotenv";
+import { otherFormatAdvice } from "./import-formats";
 
 /** Read a file in UTF-8, or in UTF-16 with a byte order mark. Throws instead of guessing, which could alter a value. */
 async function readText(file: File): Promise<string> {
@@ -41,20 +43,28 @@ interface ImportProps {
 /** Asks for a .env file or its text, and passes the variables to `onImport` unless a line is ambiguous. */
 export function ImportDotenvDialog({ onImport, onClose }: ImportProps): JSX.Element {
   const [pastedText, setPastedText] = useState("");
+  const [skipUnresolved, setSkipUnresolved] = useState(false);
   const importVariables = async (form: FormData): Promise<void> => {
     const file = form.get("file") as File;
     if (file.name && pastedText) throw new Error("Choose a file or paste its text, but not both.");
     let message = "Variables added. Select Save to store them.";
     const text = file.name ? await readText(file) : pastedText;
+    const advice = otherFormatAdvice(text, file.name);
+    if (advice) throw new Error(advice);
+    const skippedNames: string[] = [];
     const variables = withVerbatimErrors(() =>
-      parseDotenv(text, (warning) => {
-        message = `${verbatim(warning)} Check the values before you select Save.`;
-      }),
+      parseDotenv(
+        text,
+        (warning) => {
+          message = `${verbatim(warning)} Check the values before you select Save.`;
+        },
+        skipUnresolved ? (name) => skippedNames.push(name) : undefined,
+      ),
     );
     if (!variables.size) throw new Error("No variables were found.");
     onImport(variables);
     onClose();
-    showToast(message);
+    showToast(skippedNames.length ? `Skipped ${verbatim(skippedNames.join(", "))}. ${message}` : message);
   };
   return (
     <Dialog title="Import .env" onClose={onClose}>
@@ -62,6 +72,11 @@ export function ImportDotenvDialog({ onImport, onClose }: ImportProps): JSX.Elem
         <p>The quoting rules of Docker Compose apply. Each variable replaces the value with the same name.</p>
         <Field label="File" name="file" type="file" />
         <Field label="Or paste its text" multiline size={8} value={pastedText} onValueChange={setPastedText} />
+        <Checkbox
+          label="Skip variables with a reference such as ${HOME}"
+          checked={skipUnresolved}
+          onChange={setSkipUnresolved}
+        />
       </Form>
     </Dialog>
   );

@@ -13,6 +13,10 @@ const ASSIGNMENT = new RegExp(
 );
 const REST_OF_LINE = /[^\n]*/y;
 const QUOTED: Record<string, RegExp> = { "'": /'([^'\\]*(?:\\.[^'\\]*)*)'/sy, '"': /"([^"\\]*(?:\\.[^"\\]*)*)"/sy };
+const QUOTED_ASSIGNMENT = new RegExp(
+  String.raw`^[ \t]*(?:export[ \t]+)?${NAME}[ \t]*=[ \t]*(?:${QUOTED["'"]?.source}|${QUOTED['"']?.source})`,
+  "gmsu",
+);
 const ESCAPE = /\\([abfnrtv$"\\]|0\d{0,3})/g;
 const TEXT_BY_ESCAPE: Record<string, string> = {
   a: "\x07",
@@ -35,13 +39,21 @@ function unescape(_: string, code: string): string {
   return String.fromCharCode(parseInt(code, 8));
 }
 
+/** Remove each NAME="value", so that a file within a value does not decide the format of the whole text. */
+export const withoutQuotedValues = (text: string): string => text.replace(QUOTED_ASSIGNMENT, "");
+
+class UnresolvedError extends Error {}
+
 class Parser {
   private position = 0;
   private expandedCharacters = 0;
-  private readonly variables = new Map<string, string>();
+  private readonly variables = new Map<string, string | null>(); // null for a skipped variable
   readonly namesWithComment: string[] = [];
 
-  constructor(private readonly text: string) {}
+  constructor(
+    private readonly text: string,
+    private readonly onSkip?: (name: string) => void,
+  ) {}
 
   /** Read all assignments. After a problem, continue on the next line so that all problems are reported. */
   parse(): Map<string, string> {
@@ -55,7 +67,7 @@ class Parser {
       }
     }
     if (problems.length) throw new Error(problems.join("\n"));
-    return this.variables;
+    return new Map([...this.variables].filter((entry): entry is Variable => entry[1] !== null));
   }
 
   /** Match a sticky pattern at the current position, and advance past the match. */
@@ -77,8 +89,14 @@ class Parser {
       throw new Error("expected NAME=value. A value with several lines must be in quotes.");
     }
     const quotedPattern = QUOTED[this.text.charAt(this.position)];
-    const value = quotedPattern ? this.readQuoted(quotedPattern) : this.readUnquoted(name, Boolean(space));
-    if ((this.variables.get(name) ?? value) !== value)
+    let value: string | null = null;
+    try {
+      value = quotedPattern ? this.readQuoted(quotedPattern) : this.readUnquoted(name, Boolean(space));
+    } catch (error) {
+      if (!(error instanceof UnresolvedError && this.onSkip)) throw error;
+      this.onSkip(name);
+    }
+    if (this.variables.has(name) && this.variables.get(name) !== value)
       throw new Error(`${name} already has a different value. Remove one of the two lines.`);
     this.variables.set(name, value);
   }
@@ -108,8 +126,8 @@ class Parser {
     return text.replace(REFERENCE, (reference, bare?: string, braced?: string) => {
       if (reference === "$$") return "$";
       const value = this.variables.get(bare ?? braced ?? "");
-      if (value === undefined) {
-        throw new Error(
+      if (value == null) {
+        throw new UnresolvedError(
           "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the value in single quotes.",
         );
       }
@@ -123,10 +141,16 @@ class Parser {
 
 /**
  * Return the variables in a .env file. Throws with one line of text for each ambiguous line, without its value. `warn`
- * is called once if some values include text that other tools read as a comment.
+ * is called once if some values include text that other tools read as a comment. With `onSkip`, a variable with an
+ * unresolved reference is reported there and omitted.
  */
-export function parseDotenv(text: string, warn?: (warning: string) => void): Map<string, string> {
-  const parser = new Parser(text.replace(/^\ufeff/, ""));
+export function parseDotenv(
+  text: string,
+  warn?: (warning: string) => void,
+  onSkip?: (name: string) => void,
+): Map<string, string> {
+  const endsLinesWithCr = !text.trim().includes("\n") && withoutQuotedValues(text.trim()).includes("\r");
+  const parser = new Parser((endsLinesWithCr ? text.replaceAll("\r", "\n") : text).replace(/^\ufeff/, ""), onSkip);
   const variables = parser.parse();
   const names = parser.namesWithComment.join(", ");
   if (names)

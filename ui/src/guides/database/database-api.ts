@@ -2,7 +2,7 @@
 
 import { apiRequest, encodePath, get, listKeys, nullOnClientError, post } from "../../api";
 import { listMounts } from "../../engines/mounts";
-import { type Changes, ensureSecretsEngine } from "../changes";
+import { type Changes, ensureSecretsEngine, requireAbsent } from "../changes";
 import { type AccessLevel, creationStatements } from "./postgresql";
 
 const PLUGIN = "postgresql-database-plugin";
@@ -90,12 +90,14 @@ export async function createRole(
   connection: Connection,
   { name, level, schema, ttl }: RoleSettings,
 ): Promise<Credential> {
-  await changes.create(`the role ${name}`, encodePath(`${connection.mount}/roles/${name}`), {
+  const path = encodePath(`${connection.mount}/roles/${name}`);
+  await requireAbsent(path, `The role ${name}`); // or an existing role would be allowed until the rollback
+  await allowRole(changes, connection, name); // first, because the server warns about a role that is not allowed
+  await changes.create(`the role ${name}`, path, {
     db_name: connection.name,
     creation_statements: creationStatements(level, schema),
     default_ttl: ttl,
   });
-  await allowRole(changes, connection, name);
   const { data, leaseSeconds = 0 } = await apiRequest<{ username: string; password: string }>(
     "GET",
     encodePath(`${connection.mount}/creds/${name}`),

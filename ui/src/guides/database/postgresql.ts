@@ -30,7 +30,8 @@ export function creationStatements(level: AccessLevel, schema: string): string[]
     level === "read" ? ["SELECT", "SELECT"] : ["SELECT, INSERT, UPDATE, DELETE", "SELECT, USAGE"];
   return [
     `CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';`,
-    `DO $$ BEGIN EXECUTE format('GRANT CONNECT ON DATABASE %I TO %I', current_database(), '{{name}}'); END $$;`,
+    // Without pg_catalog, a database user's function with closer argument types would run as the root user.
+    `DO $$ BEGIN EXECUTE pg_catalog.format('GRANT CONNECT ON DATABASE %I TO %I', pg_catalog.current_database(), '{{name}}'); END $$;`,
     `GRANT USAGE ON SCHEMA ${quotedSchema} TO "{{name}}";`,
     `GRANT ${tablePrivileges} ON ALL TABLES IN SCHEMA ${quotedSchema} TO "{{name}}";`,
     `GRANT ${sequencePrivileges} ON ALL SEQUENCES IN SCHEMA ${quotedSchema} TO "{{name}}";`,

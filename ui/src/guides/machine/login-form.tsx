@@ -8,6 +8,7 @@ import { describeLevel, type GrantsByPath } from "../../identity/grants-api";
 import { addMachine, type JoinCode } from "../../machines/machines-api";
 import { usePublicOrigin } from "../../origin";
 import { NAME_FIELD, useChanges } from "../changes";
+import { useIssuerCa } from "./issuer-ca";
 import { type CiBinding, type CiPlatform, createCiRole } from "./machine-api";
 
 /** The role that was created: a machine with its join code, or the JWT role of a CI job. */
@@ -47,6 +48,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
   const [repository, setRepository] = useState("");
   const [branch, setBranch] = useState("main");
   const [issuers, setIssuers] = useState({ github: PLATFORMS.github.issuer, gitlab: PLATFORMS.gitlab.issuer });
+  const [issuerCa, issuerCaFields] = useIssuerCa();
   const [customAudience, setAudience] = useState<string | null>(null);
   const audience = customAudience ?? address;
   const create = async (): Promise<void> => {
@@ -58,7 +60,14 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
     if (!/^[\w.:/@%[\]-]+$/.test(audience))
       throw new Error("The audience must be a name or URL without spaces or special characters.");
     if (!issuers[client].trim()) throw new Error("The issuer is required.");
-    const ci = { platform: client, issuer: issuers[client].trim().replace(/\/+$/, ""), repository, branch, audience };
+    const ci = {
+      platform: client,
+      issuer: issuers[client].trim().replace(/\/+$/, ""),
+      issuerCa,
+      repository,
+      branch,
+      audience,
+    };
     await changes.apply(() => createCiRole(changes, name, grants, ci));
     onCreated({ name, ci });
   };
@@ -110,6 +119,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
               onValueChange={(issuer) => setIssuers({ ...issuers, [client]: issuer })}
               hint={PLATFORMS[client].issuerHint}
             />
+            {issuerCaFields}
             <Field
               label="Audience"
               value={audience}

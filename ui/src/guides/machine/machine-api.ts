@@ -5,6 +5,7 @@
 
 import { type Data, get, hasStatus, post, remove } from "../../api";
 import { listMounts } from "../../engines/mounts";
+import { errorText } from "../../error-text";
 import type { GrantsByPath } from "../../identity/grants-api";
 import { addMachine, machinePath } from "../../machines/machines-api";
 import { type Changes, requireAbsent } from "../changes";
@@ -20,6 +21,8 @@ export type CiPlatform = "github" | "gitlab";
 export interface CiBinding {
   platform: CiPlatform;
   issuer: string;
+  /** The CA of the issuer's TLS certificate, in PEM. Empty for the system's CAs. */
+  issuerCa: string;
   repository: string;
   /** Empty for all branches and tags. */
   branch: string;
@@ -101,7 +104,14 @@ export async function createCiRole(
     () => post(`sys/auth/${mount}`, { type: "jwt", description: `CI jobs of ${binding.repository}` }),
     () => remove(`sys/auth/${mount}`),
   );
-  await post(`auth/${mount}/config`, { oidc_discovery_url: binding.issuer });
+  const config = {
+    oidc_discovery_url: binding.issuer,
+    ...(binding.issuerCa ? { oidc_discovery_ca_pem: binding.issuerCa } : {}),
+  };
+  await post(`auth/${mount}/config`, config).catch((error: Error) => {
+    if (!hasStatus(error, 400) || !/certificate/i.test(error.message)) throw error;
+    throw new Error(`${errorText(error)}\nCheck the issuer and its certificate authority under More settings.`);
+  });
   await createEntity(changes, mount, grants, mount, binding.repository);
   // The role comes last, because a login before the alias exists would create another entity for the repository.
   await post(`auth/${mount}/role/${name}`, jwtRole(binding));
