@@ -56,12 +56,10 @@ async def _check_name(
 
 
 def require_same_spelling(
-    mount: MountEntry | None, directory: Directory[T], record: T | None, name: str, subject: str = "this name"
+    mount: MountEntry | None, directory: Directory[T], record: T, name: str, subject: str = "this name"
 ) -> None:
     """Raise InvalidRequest if ``name`` has found ``record`` only by ignoring case, and nobody has chosen that."""
-    if mount is None or record is None:
-        return
-    if mount.config.case_sensitive_alias == NOT_CHOSEN and name not in alias_names(record, mount.accessor):
+    if mount and mount.config.case_sensitive_alias == NOT_CHOSEN and name not in alias_names(record, mount.accessor):
         raise InvalidRequest(
             f"{subject} differs only in case from an existing {directory.kind} alias. An administrator must "
             f"tune case_sensitive_alias of {mount.point}: false if both names mean the same, and true if they do not"

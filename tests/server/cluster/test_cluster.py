@@ -67,7 +67,8 @@ async def test_maintenance_continues_after_an_unexpected_failure(tmp_path, monke
         await a.initialize()
         old = a.cluster.tls.credentials
         with monkeypatch.context() as patch:
-            patch.setattr("tempfile.tempdir", str(tmp_path / "missing"))  # a new certificate needs a temporary file
+            patch.delattr("os.memfd_create", raising=False)
+            patch.setattr("tempfile.tempdir", str(tmp_path / "missing"))  # a new certificate then needs a file there
             a.clock.advance(17 * 3600)
             await appears(a.seal, "cluster", "maintenance")
         await clears(a.seal, "cluster", "maintenance")

@@ -333,6 +333,7 @@ async def test_a_generation_rejects_the_earlier_batch_tokens_that_it_does_not_sp
 async def test_the_lease_parent_of_a_later_login_outlasts_a_revocation_and_leaves_nothing_behind(bare, namespace):
     tokens, generation = bare.tokens, FIRST.next(bare.clock.time())
     await bare.write(tokens.generations.put, namespace.token_id, "ann", generation)
+    await bare.create(**BATCH_LOGIN, namespace=namespace.token_id)  # The first records when the tokens expire.
     before = bare.stored()
     entry, _ = await bare.create(**BATCH_LOGIN, namespace=namespace.token_id)
     assert bare.stored() == before
