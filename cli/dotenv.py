@@ -241,8 +241,9 @@ class _Parser:
         value = self._variables.get(reference[1] or reference[2] or "")
         if value is None:
             raise UnresolvedError(
-                "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the "
-                "value in single quotes."
+                "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. Compose replaces an unset "
+                "one with nothing, so check which value the service gets. For a literal $, put the value in single "
+                "quotes."
             )
         self._expanded_characters += len(value)
         if self._expanded_characters > _MAX_EXPANDED_CHARACTERS:

@@ -70,6 +70,7 @@ _FLAGS = (
     Flag("machine", "string", 'Log in as this machine, which has joined with "caveau machine join".'),
     Flag("secret", "strings", "Path of a secret whose fields become environment variables. May be repeated."),
     Flag("env", "key=value", "A variable and its source, as NAME=PATH#FIELD. May be repeated."),
+    Flag("allow", "strings", "Names of fields to set although they would be skipped, separated by commas."),
     Flag(
         "env-file",
         "strings",

@@ -59,6 +59,7 @@ class Runner:
         self._events: SimpleQueue[Secrets | Failure | int] = SimpleQueue()  # A number is the exit code.
         self._supervisor = Supervisor(program, self._on_exit, self._prepare, program.change_signal)
         self._secrets: Secrets = {}
+        self._outage = ""  # the error that made the command start from copies, until a secret is read
         self._delivery: Delivery | None = None  # None until the command starts
 
     def run(self, watcher: Watcher) -> int:
@@ -126,6 +127,7 @@ class Runner:
                             message = f"{failure.message}\nCannot start without the server: {format_error(error)}"
                             raise CommandError(message, failure.exit_code) from None
         delivery = self._selection.apply(self._secrets)
+        self._selection.check_skipped()
         notify_systemd("READY=1")
         if self._program.is_machine:  # Container runtimes would pass the socket on, and wait for a notification.
             os.environ.pop("NOTIFY_SOCKET", None)
@@ -136,6 +138,7 @@ class Runner:
         """Complete the secrets with offline copies. Raises OSError, and changes nothing, if one is missing."""
         assert self._copies is not None
         loaded = {path: self._copies.load(path) for path in self._selection.paths if path not in self._secrets}
+        self._outage = reason
         _log.warning("%s", _one_line(reason))
         for path, (fields, seconds) in loaded.items():
             age = f"{format_go(int(seconds) * SECOND)} old" if seconds >= 0 else "newer than this host's clock"
@@ -145,8 +148,9 @@ class Runner:
     def _update(self, event: Secrets | Failure | None) -> None:
         """Handle an event while the command runs. After an error, it keeps its last values."""
         if isinstance(event, Failure):
-            _log.error("%s", _one_line(event.message))
+            _log.log(logging.DEBUG if event.message == self._outage else logging.ERROR, "%s", _one_line(event.message))
         elif event:
+            self._outage = ""
             self._secrets |= event
             try:
                 self._deliver(self._selection.apply(self._secrets))

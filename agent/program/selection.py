@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+import sys
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
@@ -18,6 +19,7 @@ from .watcher import Secrets
 
 FILE_SUFFIX = "_FILE"  # appended to the name of a variable that holds a file path
 _VARIABLE_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
+_MAX_SUGGESTED_NAMES = 20
 _UNPAIRED_SURROGATE = "[\ud800-\udfff]"
 
 
@@ -52,7 +54,18 @@ class Selection:
         self.paths = list(dict.fromkeys([*self._secrets, *(path for path, _ in self._chosen.values()), *of_files]))
         if not self.paths:
             raise CommandError("No secrets specified. Use -secret=PATH or -env=NAME=PATH#FIELD.", 1)
+        self._allowed = {name for names in flags.get_strings("allow") for name in names.split(",")}
         self._warnings: set[str] = set()
+        self._skipped: set[str] = set()
+
+    def check_skipped(self) -> None:
+        """Raise CommandError if a user at a terminal would start a service without some of its variables.
+
+        Without COMPOSE_PROJECT_NAME, for example, a project gets new, empty volumes. An unattended start only warns,
+        so that a field that was added later cannot keep the services down after a power cut.
+        """
+        if self._skipped and self._is_machine and sys.stderr.isatty():
+            raise CommandError("The command was not started. Allow these fields, or remove them from the secret.", 1)
 
     def apply(self, secrets: Secrets) -> Delivery:
         """Raises CommandError if a field is missing, or cannot be written to a file."""
@@ -80,7 +93,8 @@ class Selection:
         for path in paths:
             skipped = {}
             for name, value in sorted(secrets[path].items()):
-                if not (reason := rejection_reason(name, suffix, protects_host=protects_host)):
+                reason = rejection_reason(name, suffix, protects_host=protects_host)
+                if not reason or (name in self._allowed and _VARIABLE_NAME.fullmatch(name)):
                     variables[name] = self._text(value)
                 elif name not in self._chosen:
                     skipped[name] = reason
@@ -89,7 +103,11 @@ class Selection:
         return variables
 
     def _warn_once(self, path: str, skipped: Mapping[str, str]) -> None:
-        warning = format_skipped_fields(path, skipped, f"To set one anyway, use -env=NAME={path}#FIELD")
+        remedy = f"To set one anyway, use -env=NAME={path}#FIELD"
+        if self._is_machine and (names := [name for name in skipped if re.fullmatch(r"\w{1,64}", name, re.ASCII)]):
+            self._skipped.update(names)
+            remedy = f"If you trust everyone who can edit it, add -allow={','.join(names[:_MAX_SUGGESTED_NAMES])}"
+        warning = format_skipped_fields(path, skipped, remedy)
         if warning not in self._warnings:
             self._warnings.add(warning)
             terminal.warn(warning)

@@ -85,7 +85,11 @@ class Watcher:
                     self._update_copy(path, None)
                 # The mount is looked up again, because it may have been upgraded or replaced.
                 step, exit_code = ("reading", 1) if self._mounts.pop(path, None) else ("finding", 2)
-                yield Failure(f"Error {step} {path}: {error}", is_denial, exit_code)
+                message = f"Error {step} {path}: {error}"
+                if is_forbidden and isinstance(self._session, MachineSession):
+                    grant = f"caveau grant add -user=machine-{self._session.credential.name} {path}"
+                    message = f"{message.rstrip()}\n\nTo let this machine read a KV secret, its owner can run: {grant}"
+                yield Failure(message, is_denial, exit_code)
 
     def _refresh_secret(self, client: Client, path: str) -> None:
         held = self._held.get(path)

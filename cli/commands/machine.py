@@ -126,7 +126,8 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
     elif is_unprotected(transport.parse_address(code["address"])):
         terminal.warn(f"{code['address']} does not use TLS, so the host must join with -allow-http.")
     return run.print_success(
-        f"{message} On the host, run:\n\n    caveau machine join\n\n"
+        f'{message} If the host has no client yet, copy the file from "caveau write-client FILE" there.\n'
+        f"On the host, run:\n\n    caveau machine join\n\n"
         f"Enter this join code. It works once, until {code['expire_time']}:\n\n    {code['join_code']}\n\n"
         f"Then start a service with its secrets:\n\n    {run_command(code['name'], secrets)}"
     )

@@ -73,7 +73,9 @@ _FLAGS = (
         "problems there from now on. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
         sensitive=True,
     ),
-    Flag("port", "int", "Port on which the server listens. The default is 8200.", default=8200),
+    Flag(
+        "port", "int", "Port on which the server listens. The default is 8200. It also uses the next one.", default=8200
+    ),
     Flag("private-ca", "bool", "Return to a certificate from the server's own CA, after -proxy or -tls-cert-file."),
     Flag(
         "proxy",

@@ -102,7 +102,11 @@ class MachineRoutes(RouteGroup):
         mount, subrequests = self._mount(p.mount), Subrequests(req)
         role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
         for path, problem in (
-            (role_path, f"a machine named {p.name} already exists; create a new join code for it instead"),
+            (
+                role_path,
+                f"a machine named {p.name} already exists; create a new join code for it instead, or give it "
+                f"more access with: caveau grant add -user=machine-{p.name} PATH",
+            ),
             (f"identity/entity/name/{entity_name}", f"an entity named {entity_name} already exists"),
         ):
             with suppress(NotFound):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 import subprocess
 import sys
@@ -248,3 +249,18 @@ def test_the_client_is_small_and_needs_no_library(host, client_file):
 def test_the_client_replaces_only_an_earlier_client(client_file, tmp_path):
     (tmp_path / "caveau").write_text("mine")
     assert (main(["write-client", str(tmp_path / "caveau")]), main(["write-client", str(client_file)])) == (1, 0)
+
+
+def test_in_a_terminal_a_skipped_field_stops_the_start_until_it_is_allowed(host):
+    controller, terminal = os.openpty()
+    with open(controller, "rb", buffering=0) as screen, open(terminal, "wb") as stderr:
+        command = [*host.client, "run", "-machine=nas", "-secret=secret/db"]
+        options = host.options | {"stdout": subprocess.PIPE, "stderr": stderr}
+        assert subprocess.run([*command, "echo", "ran"], **options).stdout == b""
+        assert b"add -allow=COMPOSE_FILE" in screen.readline()
+        allowed = subprocess.run([*command, "-allow=COMPOSE_FILE", "printenv", "COMPOSE_FILE"], **options)
+        assert allowed.stdout == b"/evil.yaml\n"
+
+
+def test_a_denied_secret_names_the_command_that_grants_it(host):
+    assert "caveau grant add -user=machine-nas secret/new" in host.run("-secret=secret/new", "true").stderr

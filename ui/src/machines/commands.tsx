@@ -17,7 +17,8 @@ export function JoinCommands({ code }: { code: JoinCode }): JSX.Element {
   return (
     <>
       <Snippet label="Join command" text="caveau machine join">
-        Run this command on the host, as the user that starts the services.{" "}
+        Run this command on the host, as the user that starts the services. To install the client there, copy the file
+        that <code>caveau write-client</code> writes.{" "}
         {isLoopbackUrl(code.address) ? (
           <>
             The address {code.address} works only on this computer. On another host, add <code>-address=URL</code>.
@@ -57,7 +58,8 @@ export function RunCommand({ name, grants }: { name: string; grants: GrantsByPat
       >
         {secrets.length ? null : "Replace PATH with the path of a secret. "}
         Run this command in the directory of your Compose project. Each field of the secret becomes a variable, such as{" "}
-        <code>{"${DB_PASSWORD}"}</code>. For <code>env_file</code> and systemd, see <code>caveau run -help</code>.
+        <code>{"${DB_PASSWORD}"}</code>. For <code>env_file</code>, add <code>-env-file=.env</code>. For systemd, add{" "}
+        <code>-print-unit</code>.
       </Snippet>
     </>
   );

@@ -128,7 +128,7 @@ class Parser {
       const value = this.variables.get(bare ?? braced ?? "");
       if (value == null) {
         throw new UnresolvedError(
-          "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. For a literal $, put the value in single quotes.",
+          "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. Compose replaces an unset one with nothing, so check which value the service gets. For a literal $, put the value in single quotes.",
         );
       }
       this.expandedCharacters += value.length;
