@@ -142,6 +142,7 @@ def test_the_runtime_lock_holds_the_runtime_and_no_more():
 def test_the_lock_for_a_plain_server_holds_no_extras():
     required = {canonical(requirement) for requirement in PROJECT["project"]["dependencies"]}
     pinned = locked_names("requirements-server.lock")
+    required.add("requests")  # Apprise needs it, and an extra needs a newer release.
     assert required <= pinned
     assert not {canonical(requirement) for group in EXTRAS.values() for requirement in group} - required & pinned
 

@@ -1,7 +1,7 @@
 # What docs/gcp.md does besides the commands that it shows: an imitation is there instead of Google.
 
 imitate_google() {
-    "$(dirname "$(readlink -f "$(command -v caveau)")")/python" - <<'END' >google.log 2>&1 &
+    python - <<'END' >google.log 2>&1 &
 import json, signal
 from pathlib import Path
 from caveau.tests.auth.google import WEB, google
