@@ -91,6 +91,18 @@ _FLAGS = (
         "experiment with -format=json and save the output.",
     ),
     Flag(
+        "search",
+        "bool",
+        "Simulate random experiments until one violates safety or progress. Then shrink it, explain it, and save it "
+        "as FILE, which must be new. Can be combined with -seed, -runs (by default 100), -maximize and -page.",
+    ),
+    Flag(
+        "maximize",
+        "string",
+        "With -search, find the experiment with the highest value of this measurement, such as wait.",
+        placeholder="measurement",
+    ),
+    Flag(
         "figure16",
         "bool",
         "Reproduce figure 16 of the Raft paper in a simulation: the time without a leader for several ranges of "
@@ -109,6 +121,15 @@ def lab(run: Invocation) -> int:
     """Validate the flags, and run an experiment, a comparison or a latency study."""
     from ..framework.host.optional_packages import MissingExtra
 
+    if run.flags.get_bool("search"):
+        from .search_command import run_search
+
+        others = {flag.name for flag in _FLAGS} - {"search", "maximize", "seed", "runs", "page"}
+        if len(run.args) > 1 or not run.is_table or any(map(run.flags.is_set, others)):
+            raise CommandError("-search prints text, and accepts only -seed, -runs, -maximize, -page and one file.", 1)
+        return run_search(run)
+    if run.flags.is_set("maximize"):
+        raise CommandError("-maximize requires -search.", 1)
     if run.flags.get_bool("figure16"):
         others = {flag.name for flag in _FLAGS} - {"figure16", "runs", "disk-delay", "pictures"}
         if run.args or not run.is_table or any(map(run.flags.is_set, others)):

@@ -59,7 +59,7 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
     except (OSError, UnicodeDecodeError) as error:
         raise CommandError(f"{path} cannot be read: {error}", 1) from None
     parsed = parse_with_flags(run, text, str(path))
-    count, page, table = _run_count(run), run.flags.get_string("page"), run.flags.get_string("csv")
+    count, page, table = run_count(run), run.flags.get_string("page"), run.flags.get_string("csv")
     if count > 1 and page:
         raise CommandError("-page shows a single run. Omit -runs, or select one run with -seed", 1)
     simulates, programs = run.flags.is_set("seed"), _programs(run)
@@ -106,7 +106,7 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
     return int(any(outcome.failed for outcome in run_outcomes))
 
 
-def _run_count(run: Invocation) -> int:
+def run_count(run: Invocation) -> int:
     count = run.flags.get_int("runs")
     if not 1 <= count <= _MAX_RUNS:
         raise CommandError(f"-runs must be from 1 to {_MAX_RUNS:,}", 1)
@@ -259,7 +259,7 @@ def run_figure16(run: Invocation, directory: Path | None) -> int:
     from .figure16 import DEFAULT_TRIALS, reproduce
 
     parse_with_flags(run)  # validates -disk-delay
-    trials = _run_count(run) if run.flags.is_set("runs") else DEFAULT_TRIALS
+    trials = run_count(run) if run.flags.is_set("runs") else DEFAULT_TRIALS
     picture = directory / "figure16.png" if directory else None
     reproduce(trials, durations.format_go(run.flags.get_int("disk-delay")), picture, run.echo)
     return run.echo(f"\nOpen {picture} to view the chart.") if picture else 0

@@ -15,7 +15,7 @@ from .cluster import Cluster
 from .experiments.collecting import CONTEXT_ROWS, collect
 from .experiments.conditions import ActiveStatement, Conditions
 from .experiments.experiment import Clients, Experiment, Statement
-from .experiments.run import Fault, Firing, Period, Run
+from .experiments.run import Fault, Firing, Period, Phase, Run
 from .experiments.statements import LINK_KEYWORDS
 from .experiments.vocabulary import ACTIONS
 from .shape import Link
@@ -235,6 +235,8 @@ class _ExperimentRunner:
         """Bring the cluster's links, disks, nodes and clients in line with the current conditions."""
         system, conditions = self._system, self._conditions
         self._record_faults()
+        faults = conditions.drops, conditions.paused, conditions.killed
+        self._run.phases.append(Phase(self._time() - self._began, conditions.links, conditions.disks, *faults))
         self._set_clock_rates(conditions.clock_rates)
         if conditions.links != self._links:
             self._links = conditions.links
@@ -321,7 +323,8 @@ class _ExperimentRunner:
         try:
             await system.recover()
         except TimeoutError:
-            if not self._experiment.alters_cluster:
+            # A real cluster may only be on a busy machine. A simulated one, which has its own clocks, has failed.
+            if not (self._experiment.alters_cluster or self._set_clock_rate):
                 raise
             values = None
         else:

@@ -9,7 +9,7 @@ from functools import partial
 from math import ceil
 from operator import attrgetter
 from pathlib import Path
-from typing import Any, cast
+from typing import Any, NamedTuple, cast
 
 from ..storage.raft.consensus.raft import AppendEntriesDelayed, Raft
 from ..storage.raft.consensus.reasons import Reason
@@ -18,11 +18,20 @@ from ..storage.raft.interface import Role
 from ..storage.raft.log.wal import Entry
 from ..storage.raft.state_machine.base import Update
 from ..storage.raft.transport.base import Transport
-from ..storage.raft.transport.messages import InstallSnapshot, Message
+from ..storage.raft.transport.messages import AppendEntries, InstallSnapshot, Message
 from .experiments.history import MIN_STALL_SECONDS
 from .explanations import WORDINGS, explain, explain_recovery
 from .trace import Record
 from .units import duration
+
+
+class _Timer(NamedTuple):
+    """A running election timer, on the node's clock. ``basis`` is the reason for its fixed part, ``base``."""
+
+    started_at: float
+    deadline: float
+    base: float
+    basis: str
 
 
 class TracedRaft(Raft):
@@ -41,13 +50,27 @@ class TracedRaft(Raft):
         self._term_starts: tuple[tuple[int, int], ...] = ()
         self._transfer_target = ""
         self._synced = (0, 0)
+        self._view: object = None
+        self._chunks: set[tuple[int, int, int]] = set()  # the term, the transfer and the offset of each one received
+        self._timer = self._read_timer()
         self.must_time_out = False
         """Set this to make the election timeout elapse in the next cycle."""
         self.record_state("start")
 
     def step(self, sender: str, message: Message | AppendEntriesDelayed) -> bool:
         was_querying = self.recovery.is_querying
+        entries = message.entries if isinstance(message, AppendEntries) and message.term >= self.term else []
+        missing = [entry for entry in entries if self.log.term_at(entry.index) != entry.term]
         requires_cycle = super().step(sender, message)
+        if entries:
+            stored = (entry for entry in missing if self.log.term_at(entry.index) == entry.term)
+            self._record_delivery(*(sum(len(entry.command) for entry in part) for part in (entries, stored)))
+        elif isinstance(message, InstallSnapshot):
+            position = message.term, message.transfer_id, message.offset
+            self._record_delivery(
+                len(message.data), len(message.data) * (position not in self._chunks), is_snapshot=True
+            )
+            self._chunks.add(position)
         if was_querying and not self.recovery.is_querying:
             self.record_decision("recover", explain_recovery(self))
         if isinstance(message, InstallSnapshot) and not message.offset and 0 < len(message.data) < message.size:
@@ -61,6 +84,8 @@ class TracedRaft(Raft):
         self.record_state("cycle")
 
     def commit(self) -> list[Update]:
+        if not self.is_leader and 0 < self.election.deadline < self.clock():
+            self._explain_timeout()
         if self.must_time_out:  # only now, because a heartbeat earlier in the cycle would reset the timer
             self.must_time_out, self.election.deadline = False, 0.0
         if self.is_leader and (synced := (self.term, self.log.durable_index)) > self._synced:
@@ -69,6 +94,43 @@ class TracedRaft(Raft):
         updates = super().commit()
         self.record_state("cycle")
         return updates
+
+    def _record_delivery(self, size: int, needed: int, *, is_snapshot: bool = False) -> None:
+        self._record(("delivery", self.trace_clock(), self.node_id, size, needed, is_snapshot))
+
+    def _read_timer(self) -> _Timer:
+        return _Timer(self.clock(), self.election.deadline, self.timeouts.election, self.timeouts.election_basis)
+
+    def discount_pause(self, seconds: float) -> None:
+        super().discount_pause(seconds)
+        self._timer = self._timer._replace(started_at=self._timer.started_at + seconds, deadline=self.election.deadline)
+
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        super().on_connection_change(peer, connected)
+        if self.election.deadline < self._timer.deadline:
+            basis = "the lease, because the leader's connection had closed"
+            self._timer = _Timer(self._timer.started_at, self.election.deadline, self.timeouts.lease, basis)
+
+    def _explain_timeout(self) -> None:
+        started_at, deadline, base, basis = self._timer
+        if self.election.is_voter:
+            rest = "at random" + " and for its damaged state" * self.damage.state_damaged
+            parts = f"{duration(base)} for {basis}, and {duration(max(deadline - started_at - base, 0))} {rest}"
+            text = f"{self.node_id} timed out after {duration(deadline - started_at)}: {parts}"
+            self._record(("timeout", self.trace_clock(), text))
+
+    def _record_view(self) -> None:
+        """Record a ``View`` if the election timer or the progress of a follower has changed."""
+        deadline = self.election.deadline
+        if deadline != self._timer.deadline:
+            self._timer = self._read_timer()
+        followers = {
+            peer: ("snapshot" if progress.needs_snapshot else "replicate", progress.next_index, progress.match_index)
+            for peer, progress in (self.replication.progress.items() if self.is_leader else ())
+        }
+        if (view := (deadline, followers)) != self._view:
+            self._view, timer = view, None if self.is_leader else max(deadline - self.clock(), 0.0)
+            self._record(("view", self.trace_clock(), self.node_id, timer, followers))
 
     def _on_log_durable(self) -> None:
         flush = self.log.wal.last_flush
@@ -95,6 +157,7 @@ class TracedRaft(Raft):
 
     def record_state(self, cause: str, peer: str = "", role: str = "") -> None:
         """Record the node's state if it has changed. ``role`` replaces the role of a node that has stopped."""
+        self._record_view()
         log = self.log
         target = self._transfer_target if self.is_leader and self.replication.transferring_leadership else ""
         state = (

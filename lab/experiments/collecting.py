@@ -5,6 +5,9 @@
     stages    the time, the node, its ``STAGES``, and each follower's round trip and fsync
     state     those of ``NodeState``
     decision  those of ``Decision``
+    delivery  those of ``Delivery``
+    view      those of ``View``
+    timeout   the time, and why an election timeout had its length
     synced    the time, a leader's term, and the last index on its disk
     killed    the time, the node, and whether its disk was erased
     turn      those of ``LeaderChange``, only for complete servers, which record no states
@@ -26,9 +29,9 @@ from operator import attrgetter
 from typing import Any
 
 from .history import assemble_states, check_leader_completeness, leader_changes
-from .run import STAGES, Decision, LeaderChange, Message, NodeState, Read, Run, Stages, Violation, Write
+from .run import STAGES, Decision, Delivery, LeaderChange, Message, NodeState, Read, Run, Stages, View, Violation, Write
 
-CONTEXT_ROWS = ("state", "synced", "opened", "sent", "received")
+CONTEXT_ROWS = ("state", "view", "synced", "opened", "sent", "received")
 """The kinds of rows from before the experiment that are needed to interpret the later ones."""
 _REQUEST_TYPES = {"ask": "PreVote", "request": "RequestVote", "append": "AppendEntries", "take over": "TimeoutNow"}
 
@@ -65,6 +68,12 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 states.append(NodeState(fields[0] - began, *fields[1:]))
             case "decision" if 0 <= fields[0] - began < end:
                 run.decisions.append(Decision(fields[0] - began, *fields[1:]))
+            case "delivery" if fields[0] - began < end:
+                run.deliveries.append(Delivery(fields[0] - began, *fields[1:]))
+            case "view" if fields[0] - began < end:
+                run.views.append(View(fields[0] - began, *fields[1:]))
+            case "timeout":
+                run.timeouts.append((fields[0] - began, fields[1]))
             case "synced" if fields[0] - began < end:
                 run.leader_syncs.append((fields[1], fields[2], fields[0] - began))
             case "killed":

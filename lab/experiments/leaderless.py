@@ -71,6 +71,12 @@ def describe_vacancies(run: Run) -> list[str]:
     return [_describe(run, vacancy, all_campaigns) for vacancy in vacancies(run)]
 
 
+def describe_timeouts(run: Run) -> list[str]:
+    """Explain the length of the first election timeout in each period without a leader."""
+    periods = ([each for each in run.timeouts if since <= each[0] < until] for since, until, *_ in vacancies(run))
+    return [f"At {at:.2f} s, {text}." for at, text in map(min, filter(None, periods))]
+
+
 def _describe(run: Run, vacancy: Vacancy, all_campaigns: Sequence[Campaign]) -> str:
     since, until, cause, outcome = vacancy
     attempts = [campaign for campaign in all_campaigns if since <= campaign.at < until]

@@ -18,6 +18,7 @@ from ..prediction import quantile
 from .experiment import Experiment
 from .measures import MEASURES
 from .outcomes import Outcome
+from .progress import traffic
 from .run import Run
 from .run_summary import format_measure
 from .waits import explain_waits, follower_lags
@@ -74,6 +75,7 @@ def details(run: Run) -> Report:
         "messages": run.messages,
         "states": run.states,
         "decisions": run.decisions,
+        "traffic": traffic(run),
         "lags": follower_lags(run),
     }
     return {

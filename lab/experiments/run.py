@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from ..shape import Link
 from .experiment import Experiment, Trigger
 
 
@@ -175,6 +176,37 @@ class Fault(NamedTuple):
     links: Sequence[tuple[str, str]] = ()
 
 
+class Phase(NamedTuple):
+    """The ``Conditions`` from ``since`` until the next statement starts or ends."""
+
+    since: float
+    links: Mapping[tuple[str, str], Link]
+    disks: Mapping[str, float]
+    drops: Collection[tuple[str, str]]
+    paused: Collection[str]
+    killed: Collection[str]
+
+
+class Delivery(NamedTuple):
+    """``size`` bytes of entries or of a snapshot have reached ``node``, which has stored ``needed`` of them."""
+
+    at: float
+    node: str
+    size: int
+    needed: int
+    is_snapshot: bool
+
+
+class View(NamedTuple):
+    """The volatile state of ``node``: the seconds left on its election timer, or on a leader the replication state, the
+    next index and the match index of each follower."""
+
+    at: float
+    node: str
+    timer: float | None
+    followers: Mapping[str, Sequence[Any]]
+
+
 class Violation(NamedTuple):
     """A violated Raft guarantee, with the number of occurrences and a description of the first."""
 
@@ -205,6 +237,11 @@ class Run:
     states: list[NodeState] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
     decisions: list[Decision] = field(default_factory=list)
+    phases: list[Phase] = field(default_factory=list)
+    deliveries: list[Delivery] = field(default_factory=list)
+    views: list[View] = field(default_factory=list)
+    timeouts: list[tuple[float, str]] = field(default_factory=list)
+    """When an election timeout has elapsed, and why it had its length."""
     firings: list[Firing] = field(default_factory=list)
     leader_syncs: list[tuple[int, int, float]] = field(default_factory=list)
     """The term, the last durable index and the time of each sync of a leader's log, in ascending order."""

@@ -12,8 +12,9 @@ from ..units import duration, enumeration
 from .campaigns import campaigns
 from .experiment import Expectation
 from .history import MIN_STALL_SECONDS, node_events
-from .leaderless import describe_vacancies
+from .leaderless import describe_timeouts, describe_vacancies
 from .measures import MEASURES, SECONDS
+from .progress import describe_traffic
 from .run import NodeState, Run
 from .waits import describe_lags, describe_waits
 
@@ -51,7 +52,7 @@ def describe_run(run: Run) -> list[str]:
     events = [f"    {at:>8.2f} s  {description}" for at, description in sorted(_events(run), key=itemgetter(0))]
     verdict = [] if run.violations else [NO_VIOLATION_NOTE]
     parts = [[experiment.title], events, conclusions(run) + verdict, figures, [stall_note(run)]]
-    parts += [describe_waits(run), describe_lags(run), failures(run)]
+    parts += [describe_waits(run), describe_timeouts(run), describe_traffic(run), describe_lags(run), failures(run)]
     return [text for lines in parts if (text := "\n".join(lines))]
 
 

@@ -15,6 +15,7 @@ from ...storage.raft.consensus.timeouts import Timeouts
 from ..cluster import Cluster
 from ..experiments.experiment import Experiment
 from ..experiments.outcomes import Outcome
+from ..experiments.progress import check_progress
 from ..experiments.run import Run
 from ..perform import perform
 from .hosts import SimulatedHost
@@ -36,7 +37,9 @@ def silenced_nodes() -> Iterator[None]:
 
 def simulate_run(experiment: Experiment, seed: int) -> Run:
     """Simulate one run of an experiment. The same seed gives the same run."""
-    return simulate(_perform(experiment, seed))
+    run = simulate(_perform(experiment, seed))
+    run.violations += check_progress(run)  # only here, because real nodes also depend on the load of the machine
+    return run
 
 
 async def _perform(experiment: Experiment, seed: int) -> Run:

@@ -103,6 +103,24 @@ function renderNodes(states) {
   $("nodes").replaceChildren(header, ...rows);
 }
 
+/** Show what the leader believes about each follower, and the time left on the follower's own election timer. */
+function renderFollowers(states) {
+  const viewOf = (node) => latestAt(data.views[node], cursorTime, 0) ?? [0, null, {}];
+  const [leader] = states.filter(({ role }) => role === "leader").sort((a, b) => b.term - a.term);
+  const followers = leader ? viewOf(leader.node)[2] : {}, header = createElement("tr");
+  header.append(...["Follower", "State", "Next index", "Match index", "Election timer"].map((text) => createElement("th", text)));
+  for (const cell of header.children) cell.scope = "col";
+  const rows = states.filter((state) => state !== leader).map(({ node, role, outage }) => {
+    const row = createElement("tr"), name = createElement("th", node), [at, timer] = viewOf(node);
+    const isStopped = timer === null || outage || ["down", "halted", "removed"].includes(role);
+    const left = isStopped ? "" : `${Math.round(1000 * Math.max(at + timer - cursorTime, 0))} ms`;
+    name.scope = "row";
+    row.append(name, ...[...(Object.hasOwn(followers, node) ? followers[node] : ["", "", ""]), left].map((text) => createElement("td", text)));
+    return row;
+  });
+  $("followers").replaceChildren(...(data.has_logs ? [header, ...rows] : []));
+}
+
 /** Draw the nodes on a circle. The half of a link that starts at a node shows what happens to that node's messages. */
 function renderLinks(states) {
   const create = (tag, attributes, text = "") => {
@@ -131,6 +149,7 @@ function renderCluster() {
   $("now").textContent = `${cursorTime.toFixed(4)} s`;
   const states = NODES.filter((node) => data.phases[node]).map((node) => stateAt(node, cursorTime));
   renderNodes(states);
+  renderFollowers(states);
   renderRemarks(states);
   renderLinks(states);
 }

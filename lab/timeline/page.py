@@ -11,7 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from ..experiments.history import node_events, overwrites
+from ..experiments.leaderless import describe_timeouts
 from ..experiments.measures import MEASURES
+from ..experiments.progress import describe_traffic
 from ..experiments.run import Message, NodeState, Run, Write
 from ..experiments.run_summary import applicable_measures, conclusions, failures, format_measure, stall_note
 from ..experiments.waits import describe_waits
@@ -59,12 +61,14 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         ],
         "note": "\n".join([*conclusions(run), stall_note(run).replace("\n", " ")]).strip(),
         "waits": "\n".join(describe_waits(run)),
+        "replication": "\n".join([*describe_timeouts(run), *describe_traffic(run)]),
         "wrong": failures(run),
         "every": every,
         "faults": _rows(run.faults),
         "events": _rows(event[:3] for event in node_events(run)),
         "has_logs": bool(run.states),
         **_phases(run.states or list(_polled_states(run))),
+        "views": _views(run),
         "overwrites": _rows(
             (after.at, after.node, first, before.last, last_committed, before.terms)
             for before, after, first, last_committed in overwrites(run.states)
@@ -115,6 +119,15 @@ def _phases(states: Sequence[NodeState]) -> dict[str, Any]:
     for phase in chain.from_iterable(phases.values()):
         phase["indexes"] = [*phase["indexes"][:-1:every], phase["indexes"][-1]]
     return {"phases": phases, "states_every": every}
+
+
+def _views(run: Run) -> dict[str, list[list[Any]]]:
+    """Return the time, the timer and the followers of each node's views. A very long run is downsampled."""
+    every = len(run.views) // _MAX_EVENTS + 1
+    return {
+        node: _rows([(view.at, view.timer, view.followers) for view in run.views if view.node == node][::every])
+        for node in run.experiment.nodes
+    }
 
 
 def _downsample(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:

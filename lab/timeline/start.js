@@ -3,7 +3,7 @@
 
 $("title").textContent = data.title;
 $("measures").replaceChildren(...data.measures.map(([name, value, text]) => { const item = document.createElement("span"), figure = document.createElement("b"); figure.textContent = value; item.title = text; item.append(`${name} `, figure); return item; }));
-$("note").textContent = data.note; $("waits").textContent = data.waits;
+$("note").textContent = data.note; $("waits").textContent = data.waits; $("replication").textContent = data.replication;
 $("log-legend").hidden = !data.has_logs;
 $("wrong").textContent = data.wrong.join("\n");
 $("experiment").textContent = data.experiment;

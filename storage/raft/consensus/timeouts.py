@@ -65,6 +65,13 @@ class Timeouts:
         """How long a leader waits for responses from a quorum before it steps down."""
         return self.election * 0.9
 
+    @property
+    def election_basis(self) -> str:
+        """What determines ``election`` at the moment, for reports."""
+        if self.election == self._min_election:
+            return "the minimum"
+        return "the leader's round trips" if self.election == self._leader_timeout else "its own fsync times"
+
     def limit(self, seconds: float) -> float:
         """Limit a measured duration to the maximum election timeout."""
         return min(seconds, self._max_election)

@@ -159,7 +159,12 @@ def test_only_the_simulation_can_reach_the_switches():
         "lab/simulation/switches.py",
         "lab/simulation/world.py",
     }
-    assert users(r"simulation\.world|\.world import") == {"lab/experiment_command.py", "lab/figure16.py"}
+    assert users(r"simulation\.world|\.world import") == {
+        "lab/experiment_command.py",
+        "lab/figure16.py",
+        "lab/search_command.py",
+        "lab/simulation/search.py",
+    }
     assert users(r"(election|replication)_class") == {
         "lab/simulation/switches.py",
         "lab/simulation/triggers.py",

@@ -49,3 +49,12 @@ def test_a_leader_does_not_mistake_its_own_pause_for_a_lost_quorum(was_paused):
 def test_custom_timeouts_keep_the_defaults_that_are_not_set():
     custom, default = Timeouts.custom(heartbeat=0.01), Timeouts()
     assert (custom.heartbeat, custom.election, custom.jitter) == (0.01, default.election, default.jitter)
+
+
+def test_a_node_knows_why_its_election_timeout_has_its_length():
+    timeouts = Node().timeouts
+    assert timeouts.election_basis == "the minimum"
+    timeouts.adopt_leader_timeout(2.0)
+    assert timeouts.election_basis == "the leader's round trips"
+    timeouts.record_round_trip("a", 5.0)
+    assert timeouts.election_basis == "its own fsync times"
