@@ -15,13 +15,14 @@ from math import inf
 
 from ...framework.clock import SystemClock
 from ...framework.errors import OutcomeUnknown
+from ..http.accept_queue import Backlog
 
 _TICK_SECONDS = 0.2
 _STALL_SECONDS = 0.4  # between two ticks: less than an election takes
 _PAUSE_SECONDS = 3.0  # between two ticks: more than a busy machine causes
 _BACKLOG_TICK_SECONDS, _BACKLOG_TICKS = 0.05, 20
-"""The time for reading what has collected in socket buffers and accept queues during a stall. It is counted in ticks,
-so that it is not used up while the event loop is blocked, as it can be by the change of role."""
+"""The time for reading the sockets after a stall, once the last waiting connection has been accepted. It is counted
+in ticks, so that it is not used up while the event loop is blocked, as it can be by the change of role."""
 
 
 class LateWriteGuard:
@@ -31,6 +32,7 @@ class LateWriteGuard:
         self._led_term = led_term  # kept until this node hands over or learns of a successor
         self._cutoff = -inf  # a write that was read before this loop time is rejected
         self._backlog_ticks = 0
+        self._backlog: Backlog
         self._ticked_at = inf
         self._timer: asyncio.TimerHandle | None = None
 
@@ -76,9 +78,9 @@ class LateWriteGuard:
         if seconds <= _STALL_SECONDS:
             return
         if seconds > _PAUSE_SECONDS and not self._led_term:
-            self._cutoff, self._backlog_ticks = inf, _BACKLOG_TICKS
+            self._cutoff, self._backlog, self._backlog_ticks = inf, Backlog(), _BACKLOG_TICKS
         elif self._cutoff < inf:  # otherwise, a busy machine could keep rejecting writes indefinitely
-            self._backlog_ticks = _BACKLOG_TICKS
+            self._backlog, self._backlog_ticks = Backlog(), _BACKLOG_TICKS
         self._schedule_tick()
 
     def _schedule_tick(self) -> None:
@@ -89,7 +91,7 @@ class LateWriteGuard:
 
     def _tick(self) -> None:
         self._detect_pause()
-        if self._backlog_ticks:
+        if self._backlog_ticks and self._backlog.is_accepted():
             self._backlog_ticks -= 1
             if not self._backlog_ticks:
                 self._cutoff = min(self._cutoff, asyncio.get_running_loop().time())

@@ -24,6 +24,7 @@ from ...framework.concurrency import tasks
 from ..access.requests.request import InFlightRequest
 from ..config import ConfigError, ListenerConfig, join_address
 from ..config.directives import reloadable_settings
+from .accept_queue import AcceptQueue
 from .client_socket import address_of
 from .connection import Handler, Server
 from .listening_sockets import BACKLOG, tcp_socket, unix_socket
@@ -110,13 +111,19 @@ class Listener:
         self.start_handling(handler)
         loop, server = asyncio.get_running_loop(), self._server
         assert server is not None
+        queue = AcceptQueue(self._socket)
+
+        def on_accepted() -> asyncio.BaseProtocol:
+            queue.accepted += 1
+            return server()
+
         if self._tls is not None or self.try_hand_off is not None or self._uses_proxy_protocol:
-            accepting = loop.create_task(self._accept(self._socket, server), name=f"accept {self.url}")
+            accepting = loop.create_task(self._accept(self._socket, queue, server), name=f"accept {self.url}")
             self._accepting = tasks.essential(accepting)
         elif self.config.type == "unix":
-            self._accepting = await loop.create_unix_server(server, sock=self._socket, backlog=BACKLOG)
+            self._accepting = await loop.create_unix_server(on_accepted, sock=self._socket, backlog=BACKLOG)
         else:
-            self._accepting = await loop.create_server(server, sock=self._socket, backlog=BACKLOG)
+            self._accepting = await loop.create_server(on_accepted, sock=self._socket, backlog=BACKLOG)
 
     @property
     def connections(self) -> int:
@@ -226,7 +233,7 @@ class Listener:
                     Path(self.address).unlink()
             self._unix_inode = 0
 
-    async def _accept(self, listening: socket.socket, server: Server) -> None:
+    async def _accept(self, listening: socket.socket, queue: AcceptQueue, server: Server) -> None:
         """Accept connections until cancelled, and hand each to a worker process, serve it, or reject it at the
         limit.
         """
@@ -239,6 +246,7 @@ class Listener:
                     _log.error("cannot accept connections on %s: %s", self.url, error.strerror)
                     await asyncio.sleep(0.5)  # wait for closing connections to free descriptors
                 continue
+            queue.accepted += 1
             if self.try_hand_off is not None and self.acme_challenge_context is None and self.try_hand_off(connection):
                 connection.close()
             elif self.connections >= server.limit:

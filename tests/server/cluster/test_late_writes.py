@@ -6,6 +6,8 @@ import asyncio
 
 import pytest
 from caveau.framework.clock import SystemClock
+from caveau.server.http.accept_queue import AcceptQueue
+from caveau.server.http.listening_sockets import BACKLOG
 from caveau.storage.raft.interface import MembershipRefused, NotLeader
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.simulation.plugin import also_real
@@ -217,6 +219,23 @@ async def test_a_busy_machine_does_not_prolong_the_rejections(three, pause):
         await asyncio.sleep(0.1)  # simulated
         pause(1)
     assert (await write(three.nodes[2], "v")).status == 200
+
+
+@pytest.mark.parametrize("is_refilled", [False, True])
+async def test_the_rejections_last_until_the_backlog_is_accepted(three, pause, monkeypatch, is_refilled):
+    queues = set()
+    with monkeypatch.context() as busy:
+        busy.setattr(AcceptQueue, "is_empty", lambda queue: bool(queues.add(queue)))
+        pause(1)
+        three.set_leader(1)
+        await asyncio.sleep(30)  # simulated
+        assert (await write(three.nodes[0], "late")).status == 503
+        if is_refilled:
+            for queue in queues:
+                queue.accepted += BACKLOG + 1
+        else:
+            busy.undo()
+        assert await accepts_writes_again(three.nodes[0])
 
 
 @also_real
