@@ -154,7 +154,7 @@ def _describe_conflict(raft: Raft, request: messages.AppendEntries) -> str:
     if term is None:
         return (
             f"cannot be compared: a snapshot has replaced its log before entry {raft.log.first_index}. After a "
-            "rejection, a leader resumes one entry early to check for divergence, until that has failed several times"
+            "rejection, a leader resumes one entry early to check for divergence, unless that has just failed"
         )
     return f"must have term {request.prev_log_term}, but has term {term} in its log"
 

@@ -53,9 +53,7 @@ class MembershipChanges:
                 await engine.remove(node)
         elif member is None:
             await engine.add(Server(node, address))
-        elif not member.voter and any(
-            peer.id == node and peer.match_index >= status.configuration.index for peer in status.peers
-        ):
+        elif not member.voter and any(peer.id == node and peer.caught_up for peer in status.peers):
             await engine.promote(node)
         elif not member.voter:
             self._lagging_checks[node] += 1

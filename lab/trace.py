@@ -15,7 +15,7 @@ import msgpack
 
 from ..storage.raft.interface import Server
 from ..storage.raft.transport.base import Receiver, Transport
-from ..storage.raft.transport.messages import Message
+from ..storage.raft.transport.messages import AppendEntries, AppendEntriesResponse, Message
 from .experiments.message_summary import message_types, summarize_message
 
 Record = Callable[[tuple[Any, ...]], object]
@@ -61,6 +61,7 @@ class TracingTransport:
         self._node, self._transport, self._record, self._clock = node, transport, record, clock
         self._receiver: Receiver
         self._last_fsync = 0.0
+        self._last_request = (0.0, 0.0)  # the ``sent_at`` and the arrival of the latest AppendEntries
         self.drops: Mapping[str, Collection[str]] = {}
         self.set_peers = transport.set_peers
         self.can_send = transport.can_send
@@ -79,6 +80,10 @@ class TracingTransport:
             if row.fsync == self._last_fsync:
                 row = row._replace(fsync=0.0)
             self._last_fsync = row.fsync or self._last_fsync
+            sent_at, arrived_at = self._last_request
+            is_latest = isinstance(message, AppendEntriesResponse) and message.sent_at == sent_at
+            if is_latest and row.sent - arrived_at < row.fsync:  # that sync was for a snapshot or a vote
+                row = row._replace(fsync=0.0)
             self._record(("sent", *row[:-1], is_dropped))
         if not is_dropped:
             self._transport.send(node, message)
@@ -89,6 +94,8 @@ class TracingTransport:
         """
         if row := summarize_message(message, node, self._node, 0.0, self._clock()):
             self._record(("received", *row))
+        if isinstance(message, AppendEntries):
+            self._last_request = message.sent_at, self._clock()
         self._receiver.on_message(node, message)
 
     def on_connection_change(self, node: str, connected: bool) -> None:

@@ -125,7 +125,7 @@ class TracedRaft(Raft):
         if deadline != self._timer.deadline:
             self._timer = self._read_timer()
         followers = {
-            peer: ("snapshot" if progress.needs_snapshot else "replicate", progress.next_index, progress.match_index)
+            peer: (progress.state.value, progress.next_index, progress.match_index)
             for peer, progress in (self.replication.progress.items() if self.is_leader else ())
         }
         if (view := (deadline, followers)) != self._view:

@@ -43,8 +43,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     cluster has not recovered.
     """
     end = run.experiment.end
-    sent: defaultdict[tuple[str, str], deque[Message]] = defaultdict(deque)
-    received: defaultdict[tuple[str, str], list[Message]] = defaultdict(list)
+    sent: defaultdict[tuple[str, str, bool], deque[Message]] = defaultdict(deque)
+    received: defaultdict[tuple[str, str, bool], list[Message]] = defaultdict(list)
     opened: defaultdict[tuple[str, str], list[float]] = defaultdict(list)
     states: list[NodeState] = []
     kills: list[tuple[float, str, bool]] = []
@@ -82,10 +82,10 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 opened[fields[1], fields[2]].append(fields[0])
             case "sent":
                 message = Message(*fields)
-                sent[message.source, message.target].append(message)
+                sent[message.stream].append(message)
             case "received":
                 message = Message(*fields)
-                received[message.source, message.target].append(message)
+                received[message.stream].append(message)
             case "failed":
                 at, node, reason = fields
                 when = f"at {at - began:.3f} s" if at - began < end else "after the experiment"
@@ -93,8 +93,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.messages = sorted(
         (
             message._replace(sent=message.sent - began, received=message.received and message.received - began)
-            for pair, queue in sent.items()
-            for message in _match_received(queue, received[pair], opened[pair])
+            for stream, queue in sent.items()
+            for message in _match_received(queue, received[stream], opened[stream[:2]])
             if 0 <= message.sent - began < end
         ),
         key=lambda message: message.sent,
@@ -128,6 +128,8 @@ def _mark_delayed(run: Run) -> Iterable[Decision]:
     for message in run.messages:
         if message.received and message.kind in _REQUEST_TYPES:
             arrivals[message.source, message.target, _REQUEST_TYPES[message.kind], message.term].append(message)
+    for requests in arrivals.values():
+        requests.sort(key=attrgetter("received"))
     partitions = [fault for fault in run.faults if fault.text.startswith("partition")]
     for decision in run.decisions:
         link = decision.peer, decision.node

@@ -102,7 +102,8 @@ class RequestPaths:
         self._acks_received: defaultdict[tuple[str, int], list[Message]] = defaultdict(list)
         self._link_backlogs: dict[Message, str] = {}  # a cache, because a request is located many times
         for message in run.messages:
-            self._index(message)
+            if not message.is_bare_heartbeat:
+                self._index(message)
 
     def _index(self, message: Message) -> None:
         kind = "rejection" if message.kind == "answer" and not message.yes else message.kind
@@ -357,6 +358,14 @@ class RequestPaths:
         source, since = leader.node, self.appended_at(leader, index)
         appends = self._messages["append", source, follower]
         previous, following = _latest(appends, at), _next(appends, at)
+        acks = self._acks_received[follower, leader.term]
+        count = bisect_right(acks, at, key=_arrival)
+        acknowledged = acks[count - 1].last if count else 0
+        oldest = (acknowledged or self.state(follower, self._winner(leader).at).last) + 1
+        request = _latest(self._carriers[follower, leader.term, oldest], at)
+        if oldest < index and request and request.received:  # only its acknowledgement frees the window
+            step = self._replication(leader, follower, oldest, at, f"entry {oldest}")
+            return step._replace(event=f"{step.event}, while {source} held back {entry}")
         if previous and at < previous.received:
             return _network(source, follower, since, f"{source} queued {entry} behind earlier data")
         connections = (time for time, *nodes in self._run.connections if {source, follower} == set(nodes))

@@ -76,6 +76,15 @@ class Message(NamedTuple):
     fsync: float = 0.0
     dropped: bool = False
 
+    @property
+    def is_bare_heartbeat(self) -> bool:
+        return self.kind == "append" and self.first == 1
+
+    @property
+    def stream(self) -> tuple[str, str, bool]:
+        """The messages of one stream arrive in order."""
+        return self.source, self.target, self.kind in ("append", "state") and not self.is_bare_heartbeat
+
 
 class NodeState(NamedTuple):
     """The state of ``node`` from ``at`` on, as the node itself has recorded it.

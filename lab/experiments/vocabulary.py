@@ -33,7 +33,7 @@ CONDITIONS = {
     "jitter": Keyword("How far the round-trip time varies, up or down", "jitter = 0.5ms"),
     "loss": Keyword("Packet loss. TCP retransmits lost packets", "loss = 1%", "loss n1 -> n2 = 30%"),
     "bandwidth": Keyword(
-        "The limit for each direction of a link. All messages share one queue",
+        "The limit for each direction of a link. Heartbeats and votes do not wait behind data",
         "bandwidth = 100Mbit/s", "bandwidth n1 -> n3 = 1MB/s"),
     "disk-delay": Keyword(
         "Extra latency for each disk sync that starts while the statement is in effect",
@@ -68,7 +68,7 @@ ACTIONS = {
     "transfer": Keyword("Ask the leader, once, to transfer its leadership to this node", "transfer n2"),
     "snapshot": Keyword(
         "Make a running node checkpoint its state machine and discard the applied entries of its log. A follower that "
-        "still needs them then gets an InstallSnapshot for each MiB",
+        "still needs them then gets an InstallSnapshot for each 128 KiB",
         "snapshot leader"),
     "add": Keyword(
         "Add a new or removed node, with an empty disk, as a learner (a non-voter), and promote it once it has caught "

@@ -22,7 +22,7 @@ _NOTES = {
     "simulation) takes additional syncs.",
     "loss": "TCP holds back all later data until it has retransmitted a lost packet, which can take over 200 ms.",
     "partition": "TCP doubles the pause between retransmissions, so a link can stay silent after its partition ends.",
-    "bandwidth": "All messages on a link share one queue, including any entries that a leader sends again.",
+    "bandwidth": "Entries and snapshots share one queue on a link. Heartbeats and votes do not wait in it.",
 }
 """Why a statement can delay a request for longer than its value suggests."""
 

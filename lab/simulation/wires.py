@@ -12,7 +12,7 @@ from itertools import permutations
 from math import inf
 
 from ...storage.raft.interface import Server
-from ...storage.raft.transport.base import Receiver
+from ...storage.raft.transport.base import Receiver, is_on_replication_stream
 from ...storage.raft.transport.codec import decode, encode
 from ...storage.raft.transport.messages import Message
 from ..shape import Link, Pair
@@ -27,14 +27,15 @@ _PROCESSING_SECONDS = 5e-5  # per message
 
 class Wire:
     """One direction of a connection. ``buffered`` is data that cannot be delivered yet. ``ended`` means that one of the
-    two processes has exited.
+    two processes has exited. The replication stream has a queue of its own, but shares losses with the other messages.
     """
 
     def __init__(self, line: TcpModel) -> None:
         self.line = line
         self.throttle = Throttle(line.link)
+        self.replication_throttle = Throttle(line.link)
         self.ended = False
-        self.buffered: deque[bytes] = deque()
+        self.buffered: deque[tuple[bytes, bool]] = deque()
 
 
 class Wires:
@@ -80,10 +81,11 @@ class Wires:
             wire, acks_blocked = self._wires.get(pair), self._links[pair[::-1]].cut
             if wire is not None:
                 NO_PROCESS.copy().run(wire.throttle.change, link)
+                NO_PROCESS.copy().run(wire.replication_throttle.change, link)
             if wire is not None and wire.line.change(link, acks_blocked, self._loop.time()):
                 buffered, wire.buffered = wire.buffered, deque()
-                for data in buffered:
-                    self.send(*pair, data)
+                for data, is_replication in buffered:
+                    self.send(*pair, data, is_replication)
 
     # For the transports
 
@@ -114,9 +116,9 @@ class Wires:
     def has_room(self, pair: Pair) -> bool:
         """Return whether the connection is open and has buffer space."""
         wire = self._wires.get(pair)
-        return wire is not None and sum(map(len, wire.buffered)) + wire.throttle.queued_bytes < _MAX_BUFFERED_BYTES
+        return wire is not None and wire.throttle.queued_bytes < _MAX_BUFFERED_BYTES
 
-    def send(self, source: int, target: int, data: bytes) -> None:
+    def send(self, source: int, target: int, data: bytes, is_replication: bool) -> None:
         """Schedule the delivery of ``data``, or buffer it while the link is blocked.
 
         Drop it if there is no connection.
@@ -129,12 +131,13 @@ class Wires:
         at = wire.line.delivery_time(now, len(data))
         if at < inf:
             arrive = partial(self._arrive, pair, wire, data)
-            self._loop.call_at(at + _PROCESSING_SECONDS, wire.throttle.add, len(data), arrive, context=NO_PROCESS)
+            throttle = wire.replication_throttle if is_replication else wire.throttle
+            self._loop.call_at(at + _PROCESSING_SECONDS, throttle.add, len(data), arrive, context=NO_PROCESS)
             return
         if not wire.buffered:
             since = wire.line.blocked_since
             self._loop.call_at(since + ACK_TIMEOUT_SECONDS, self._time_out, pair, wire, since, context=NO_PROCESS)
-        wire.buffered.append(data)
+        wire.buffered.append((data, is_replication))
 
     def _arrive(self, pair: Pair, wire: Wire, data: bytes) -> None:
         """Deliver data to the target node of ``pair``. It is dropped if the connection ``wire`` has been replaced or
@@ -217,7 +220,7 @@ class SimulatedTransport:
         later time.
         """
         loop = asyncio.get_running_loop()
-        arguments = self._number, self._names.index(node), encode(message)
+        arguments = self._number, self._names.index(node), encode(message), is_on_replication_stream(message)
         if (now := self._clock()) > loop.time():
             loop.call_at(now, self._wires.send, *arguments, context=NO_PROCESS)
         else:

@@ -181,11 +181,13 @@ class Autopilot:
     async def _promote(self, members: list[MemberHealth], settings: AutopilotSettings) -> bool:
         """Promote the first non-voter that has been healthy long enough and may vote. Returns whether there was one."""
         now = self._cluster.clock.monotonic()
+        caught_up = {peer.id for peer in self._cluster.engine.status.peers if peer.caught_up}
         for member in members:
             stable = member.healthy and now - member.stable_since >= settings.server_stabilization_time
             if (
                 not member.server.voter
                 and stable
+                and member.server.id in caught_up
                 and not (await self._cluster.read_member_record(member.server.id)).non_voter
             ):
                 await self._cluster.engine.promote(member.server.id)
@@ -213,6 +215,7 @@ class Autopilot:
 
 
 def _is_healthy(peer: Peer, status: Status, settings: AutopilotSettings) -> bool:
-    """Return whether a peer is connected, caught up and recently heard from."""
-    caught_up = status.last_index - peer.match_index <= settings.max_trailing_logs
-    return peer.connected and caught_up and peer.seconds_since_contact <= settings.last_contact_threshold
+    """Return whether a peer is connected, is not far behind, and has recently responded and made progress."""
+    is_near = status.last_index - peer.match_index <= settings.max_trailing_logs and not peer.needs_snapshot
+    idle_seconds = max(peer.seconds_since_contact, peer.seconds_without_progress)
+    return peer.connected and is_near and idle_seconds <= settings.last_contact_threshold

@@ -53,6 +53,9 @@ class Peer:
     round_trip: float | None = None
     fsync: float | None = None
     damaged: bool = False  # it reports that its state machine is damaged or that its log is incomplete
+    caught_up: bool = True  # it could become a voter without delaying commits
+    needs_snapshot: bool = False
+    seconds_without_progress: float = 0.0  # it lacks entries, and has acknowledged none for this long
 
 
 @record_class(frozen=True, slots=True)

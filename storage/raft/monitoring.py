@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Collection
 
+from .consensus.progress import FollowerState
 from .consensus.raft import Raft
 from .interface import Configuration, Listener, Peer, Server, Status
 from .transport.base import Transport
@@ -70,6 +71,9 @@ def node_status(raft: Raft, failure: str, *, removed: bool) -> Status:
                 round_trip=progress.round_trip_seconds,
                 fsync=None if progress.round_trip_seconds is None else progress.fsync_seconds,
                 damaged=raft.damage.of_peer(peer).state_damaged or raft.damage.of_peer(peer).log_incomplete,
+                caught_up=replication.is_caught_up(peer),
+                needs_snapshot=progress.state is FollowerState.SNAPSHOT,
+                seconds_without_progress=now - progress.advanced_at if progress.match_index < log.last_index else 0.0,
             )
             for peer, progress in sorted(replication.progress.items())
         )

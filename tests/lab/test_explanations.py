@@ -15,7 +15,7 @@ pytestmark = pytest.mark.heavy
 
 CASES = {
     "isolated follower": (
-        "at 100ms for 3.5s: partition n3 | others; at 8s: end; writers = 0",
+        "at 100ms for 4.3s: partition n3 | others; at 8s: end; writers = 0",
         "n3 starts a pre-vote for term 2, but no election, because it gets only 1 of the 2 required votes: "
         "no response from n1 and n2 (",
         "n1 rejects a delayed PreVote from n3 because it is the leader itself",
@@ -84,7 +84,7 @@ CASES = {
     "interrupted snapshot": (
         "at 10ms for 300ms: kill n3; at 10ms for 100ms: writers = 3 of 512KB every 200ms; at 200ms: snapshot all; "
         "when n3 receives InstallSnapshot: kill n1; at 800ms: end",
-        "n3 receives the first of 2 chunks of a snapshot from n1",
+        "n3 receives the first of 13 chunks of a snapshot from n1",
     ),
     "sole voter": (
         "nodes = 2; at 10ms: remove n1; when any appends a configuration for 100ms: kill it; at 1s: end",

@@ -1,5 +1,6 @@
 """Log compaction (§7 of the Raft paper): checkpoint the state machine, then drop the entries that it contains. Some
-trailing entries stay, so that a follower that was briefly offline does not need a snapshot."""
+trailing entries stay, so that a follower that was briefly offline does not need a snapshot. A leader keeps more of them
+for a member that lags."""
 
 from __future__ import annotations
 
@@ -9,15 +10,17 @@ from math import inf
 
 from ..log.raft_log import RaftLog
 from ..state_machine.base import StateMachine
-from .install_snapshot import SnapshotReceiver, SnapshotSender
+from .election import Election
+from .install_snapshot import MAX_RETAINED_LOG_BYTES, SnapshotReceiver, SnapshotSender
 from .outputs import DiskTasks
+from .progress import FollowerState
 from .replication import Replication
 
 MAX_TRAILING_ENTRIES = 10_000
 _MAX_TRAILING_BYTES = 16 << 20
 _MIN_TRAILING_BYTES = 256 << 10
 _SMALL_STATE_BYTES = 16 << 20
-"""A snapshot of this size is sent within half a second, so a longer log would gain nothing."""
+"""Up to this size, a snapshot is cheap enough that a longer log is kept only for a member that is known to need it."""
 _STATE_BYTES_PER_TRAILING_BYTE = 4
 """For the part of the state machine that exceeds ``_SMALL_STATE_BYTES``."""
 _MIN_GROWTH_BYTES = 1 << 20
@@ -38,6 +41,7 @@ class Compaction:
         self,
         log: RaftLog,
         state_machine: StateMachine,
+        election: Election,
         replication: Replication,
         snapshot_sender: SnapshotSender,
         snapshot_receiver: SnapshotReceiver,
@@ -47,6 +51,7 @@ class Compaction:
     ) -> None:
         self._log = log
         self._state_machine = state_machine
+        self._election = election
         self._replication = replication
         self._snapshot_sender = snapshot_sender
         self._snapshot_receiver = snapshot_receiver
@@ -57,6 +62,7 @@ class Compaction:
         self.is_forced = False
         """Set this to compact the log as soon as possible, without keeping trailing entries."""
         self._flushed_at = 0.0
+        self._kept_entries = self._kept_bytes = 0  # by the last compaction
         self._max_durable_index = inf
 
     def start_if_due(self) -> None:
@@ -71,7 +77,10 @@ class Compaction:
         max_entries, max_bytes = self._trailing_limits()
         if self._replication.progress:
             max_bytes = max(max_bytes, _MIN_GROWTH_BYTES)
-        is_too_long = len(log.entries) > 2 * max_entries or log.size_bytes > 2 * max_bytes
+        # What the last compaction had to keep must not trigger the next one immediately.
+        max_entries += max(max_entries, self._kept_entries)
+        max_bytes += max(max_bytes, self._kept_bytes)
+        is_too_long = len(log.entries) > max_entries or log.size_bytes > max_bytes
         if is_too_long or state_machine.checkpoint_due or self.is_forced:
             self._in_progress, self._max_durable_index = True, inf
             self._tasks.run_in_background(state_machine.checkpoint, partial(self._compact_log, self.is_forced))
@@ -83,6 +92,7 @@ class Compaction:
     def on_snapshot_installed(self, index: int) -> None:
         """Limit the result of a running checkpoint, which may describe a replaced state machine that was further
         ahead."""
+        self._kept_entries = self._kept_bytes = 0
         self._max_durable_index = min(self._max_durable_index, index)
 
     def _on_flushed(self, flushed_index: int) -> None:
@@ -96,14 +106,36 @@ class Compaction:
         self._in_progress = False
         log = self._log
         keeps_trailing = self._replication.progress and not is_forced
-        max_entries, remaining_bytes = self._trailing_limits() if keeps_trailing else (1, 0)
-        trailing = 0
+        first_index = self._start_of_tail(*(self._trailing_limits() if keeps_trailing else (1, 0)))
+        if keeps_trailing and self._election.is_leader:
+            first_index = min(first_index, self._first_index_for_members())
+        first_index = min(
+            first_index, self._snapshot_sender.first_needed_index(), self._snapshot_receiver.first_needed_index()
+        )
+        log.compact(int(min(checkpoint_index, self._max_durable_index, first_index)))
+        # If the checkpoint was the limit, the next one can free more.
+        is_complete = log.first_index >= first_index
+        self._kept_entries, self._kept_bytes = (len(log.entries), log.size_bytes) if is_complete else (0, 0)
+
+    def _start_of_tail(self, max_entries: int, remaining_bytes: int) -> int:
+        """Return the first index of the last entries that reach one of these limits."""
+        log, trailing = self._log, 0
         while trailing < min(max_entries, len(log.entries)) and remaining_bytes >= 0:
             trailing += 1
             remaining_bytes -= len(log.entries[-trailing].command)
-        durable_index = int(min(checkpoint_index, self._max_durable_index))
-        needed_index = min(self._snapshot_sender.first_needed_index(), self._snapshot_receiver.first_needed_index())
-        log.compact(min(durable_index, log.last_index + 1 - trailing, needed_index))
+        return log.last_index + 1 - trailing
+
+    def _first_index_for_members(self) -> int:
+        """Return the first entry that a lagging member needs. Nothing is kept for one that is beyond the bounds."""
+        log = self._log
+        first_index, bound = log.last_index, self._start_of_tail(self._max_trailing_entries, _MAX_TRAILING_BYTES)
+        for progress in self._replication.progress.values():
+            index = progress.match_index or progress.next_index - 1
+            # After a long transfer, the smaller bound would force another snapshot, and so on for ever.
+            is_catching_up = progress.state is FollowerState.REPLICATE and log.size_bytes <= MAX_RETAINED_LOG_BYTES
+            if index >= bound or is_catching_up:
+                first_index = min(first_index, index - 1)  # a probe overlaps by one entry
+        return first_index
 
     def _trailing_limits(self) -> tuple[int, int]:
         """Return the target size of the log, in entries and in bytes. Twice as much triggers a compaction."""

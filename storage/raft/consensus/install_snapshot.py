@@ -2,7 +2,7 @@
 
 The leader sends one chunk at a time and waits for the response, so a slow follower slows down only its own transfer.
 The follower writes the chunks to a separate file, which replaces its state machine only when it is complete and its
-SHA-256 matches. An aborted transfer changes nothing, and restarts from the beginning. If either node has no
+SHA-256 matches. A transfer resumes after a broken connection. An aborted one changes nothing. If either node has no
 space for its copy, only the transfer fails, and is tried again later.
 
 A follower whose state machine is damaged also gets a snapshot. It keeps its log and continues to replicate meanwhile,
@@ -27,17 +27,21 @@ from ..transport.messages import InstallSnapshot, InstallSnapshotResponse
 from .damage import Damage
 from .election import Election
 from .outputs import DiskTasks, Outbox
+from .progress import FollowerState
 from .pysyncobj_adapter import PySyncObjAdapter
 from .replication import Replication
 
 _log = logging.getLogger(__name__)
 
-_CHUNK_BYTES = 1 << 20
-_RESEND_INTERVAL_SECONDS = 5.0
+_CHUNK_BYTES = 128 << 10
+_FAILED_CHUNK_PAUSE_SECONDS = 5.0
+"""A follower that has passed over a chunk probably has a full disk, so an immediate retry would fail too."""
+_RECONNECT_TIMEOUT_SECONDS = 60.0
+"""How long the copy for a disconnected follower may occupy the disk."""
 _COPY_RETRY_INTERVAL_SECONDS = 15.0
-_MAX_RETAINED_LOG_BYTES = 128 << 20
-"""During a transfer, compaction keeps the entries after the snapshot until the log reaches this size. Beyond it, the
-follower will need another snapshot."""
+MAX_RETAINED_LOG_BYTES = 128 << 20
+"""Compaction keeps the entries that a follower needs during a transfer, or while it catches up, until the log reaches
+this size. Beyond it, the follower will need another snapshot."""
 
 
 @record_class(slots=True)
@@ -49,18 +53,20 @@ class _OutgoingSnapshot:
     transfer_id: int
     offset: int = 0  # of the chunk that the follower needs next
     sent_at: float = 0.0
+    retry_at: float = inf
+    expires_at: float = inf  # finite while the follower is disconnected
     reading: bool = False  # a thread is reading that chunk
     digest: hashlib._Hash = field(default_factory=hashlib.sha256)
     hashed_bytes: int = 0
 
-    def read_chunk(self) -> InstallSnapshot:
+    def read_chunk(self, offset: int) -> InstallSnapshot:
         """Read the chunk at ``offset`` from the disk, update the hash, and build the request. Runs on a thread."""
         source = self.source
-        data = source.read(self.offset, _CHUNK_BYTES)
-        if self.offset == self.hashed_bytes:  # a chunk that is resent is not hashed again
+        data = source.read(offset, _CHUNK_BYTES)
+        if offset == self.hashed_bytes:  # a chunk that is resent is not hashed again
             self.digest.update(data)
             self.hashed_bytes += len(data)
-        is_last = self.offset + len(data) == source.size_bytes
+        is_last = offset + len(data) == source.size_bytes
         return InstallSnapshot(
             term=self.term,
             transfer_id=self.transfer_id,
@@ -69,7 +75,7 @@ class _OutgoingSnapshot:
             configuration=commands.encode_configuration(source.configuration),
             configuration_index=source.configuration.index,
             size=source.size_bytes,
-            offset=self.offset,
+            offset=offset,
             data=data,
             sha256=self.digest.digest() if is_last else b"",
         )
@@ -103,7 +109,7 @@ class SnapshotSender:
         self._transfers: dict[str, _OutgoingSnapshot] = {}
 
     def advance(self) -> None:
-        """Start a transfer for each follower that needs a snapshot, resend overdue chunks, and end the transfers that
+        """Start a transfer for each follower that needs a snapshot, resend failed chunks, and end the transfers that
         are no longer needed. No transfer starts during a restore, because snapshots do not include staged data."""
         replication = self._replication
         lagging = sorted(filter(self._is_needed, replication.progress))
@@ -112,11 +118,27 @@ class SnapshotSender:
         for peer in lagging:
             transfer = self._transfers.get(peer)
             if transfer is not None:
-                if self._clock() > transfer.sent_at + _RESEND_INTERVAL_SECONDS:
-                    self._send_chunk(peer, transfer)
+                self._check_transfer(peer, transfer)
             elif peer in replication.connected and self._may_copy():
                 self._creating_for = peer
                 self._tasks.run_copy(self._create_snapshot, self._on_snapshot_created)
+
+    def _check_transfer(self, peer: str, transfer: _OutgoingSnapshot) -> None:
+        now = self._clock()
+        if now > transfer.expires_at:
+            self.end_transfer(peer)
+        elif now > transfer.retry_at:
+            self._send_chunk(peer, transfer)
+        elif self._replication.progress[peer].confirmed_sent_at > transfer.sent_at:
+            # The follower has responded to a request that was behind the chunk on the replication stream. Until then,
+            # the chunk is in transit, however long that takes, and another copy would only slow down the link.
+            transfer.retry_at = min(transfer.retry_at, now + _FAILED_CHUNK_PAUSE_SECONDS)
+
+    def on_connection_change(self, peer: str, connected: bool) -> None:
+        """Suspend or resume a transfer. The follower keeps its chunks, and names the offset that it needs."""
+        if (transfer := self._transfers.get(peer)) is not None:
+            transfer.expires_at = inf if connected else self._clock() + _RECONNECT_TIMEOUT_SECONDS
+            transfer.retry_at = -inf if connected else inf
 
     def _may_copy(self) -> bool:
         return not (self._creating_for or self._state_machine.staging_index) and self._clock() >= self._next_copy_at
@@ -126,7 +148,7 @@ class SnapshotSender:
         progress = self._replication.progress.get(peer)
         if progress is None or not self._election.is_leader or self._damage.state_damaged:
             return False
-        return progress.needs_snapshot or self._damage.of_peer(peer).wants_snapshot
+        return progress.state is FollowerState.SNAPSHOT or self._damage.of_peer(peer).wants_snapshot
 
     def _create_snapshot(self) -> SnapshotSource | StoreError:
         """Copy and verify the state machine. Returns any error, which must not stop the node. Runs on a thread."""
@@ -160,16 +182,19 @@ class SnapshotSender:
         """Read the next chunk in the background and then send it, unless a read is already in progress."""
         if not transfer.reading:
             transfer.reading = True
-            self._tasks.run_in_background(transfer.read_chunk, partial(self._on_chunk_read, peer, transfer))
+            read = partial(transfer.read_chunk, transfer.offset)
+            self._tasks.run_in_background(read, partial(self._on_chunk_read, peer, transfer))
 
     def _on_chunk_read(self, peer: str, transfer: _OutgoingSnapshot, request: InstallSnapshot) -> None:
         """Send the chunk, or close the snapshot if its transfer has ended during the read."""
         transfer.reading = False
-        if self._transfers.get(peer) is transfer:
-            transfer.sent_at = self._clock()
-            self._outbox.send_now(peer, request)
-        else:
+        if self._transfers.get(peer) is not transfer:
             self._close_source(transfer.source)
+        elif request.offset != transfer.offset:  # a response has arrived during the read
+            self._send_chunk(peer, transfer)
+        else:
+            transfer.sent_at, transfer.retry_at = self._clock(), inf
+            self._outbox.send_now(peer, request)
 
     def handle_install_snapshot_response(self, peer: str, response: InstallSnapshotResponse) -> None:
         """Send the chunk that the follower requests, or resume log replication after the snapshot if it needs no more.
@@ -177,18 +202,19 @@ class SnapshotSender:
         transfer, progress = self._transfers.get(peer), self._replication.progress.get(peer)
         if transfer is None or progress is None or response.transfer_id != transfer.transfer_id:
             return
+        if response.next_offset == transfer.offset:
+            return  # a duplicate: that chunk is on its way, and a second copy would double all later ones too
         if response.next_offset < transfer.source.size_bytes:
             transfer.offset = response.next_offset
             self._send_chunk(peer, transfer)
             return
-        self._replication.record_match(peer, transfer.source.index)
-        progress.needs_snapshot = False
+        self._replication.on_snapshot_sent(peer, transfer.source.index)
         self._damage.on_snapshot_sent(peer)
         self.end_transfer(peer)
 
     def first_needed_index(self) -> int:
         """Return the first entry that compaction must keep, so that followers can continue after their snapshots."""
-        if not self._transfers or self._log.size_bytes > _MAX_RETAINED_LOG_BYTES:
+        if not self._transfers or self._log.size_bytes > MAX_RETAINED_LOG_BYTES:
             return self._log.last_index
         return min(transfer.source.index for transfer in self._transfers.values())
 
@@ -280,7 +306,7 @@ class SnapshotReceiver:
         """Return the first entry that compaction must keep. A damaged node keeps its log, because it must be able to
         continue after a snapshot that the leader is still creating."""
         log = self._log
-        may_install = self._damage.state_damaged and log.size_bytes <= _MAX_RETAINED_LOG_BYTES
+        may_install = self._damage.state_damaged and log.size_bytes <= MAX_RETAINED_LOG_BYTES
         return log.first_index if may_install or self._writing is not None else log.last_index
 
     def _write_chunk(self, request: InstallSnapshot) -> None:

@@ -14,6 +14,7 @@ corresponds to etcd's Ready loop::
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from math import inf
@@ -39,6 +40,8 @@ from .read_index import Reads
 from .reasons import Reason
 from .replication import Replication
 from .timeouts import Timeouts
+
+_log = logging.getLogger(__name__)
 
 
 @record_class(frozen=True, slots=True)
@@ -123,6 +126,7 @@ class Raft:
         self._compaction = Compaction(
             log,
             state_machine,
+            election,
             replication,
             self._snapshot_sender,
             self._snapshot_receiver,
@@ -229,6 +233,9 @@ class Raft:
             return False
         if term > self.term and isinstance(message, (*_REQUESTS, messages.StaleTermResponse)):
             if self.is_leader:
+                is_transfer = self.replication.transferring_leadership
+                cause = "leadership transfer" if is_transfer else "higher term"
+                _log.info("stepping down as the leader: %s, node %s is at term %d", cause, sender, term)
                 self.outbox.explain(Reason.HIGHER_TERM, sender, message)
             self.election.become_follower(term)
         return True
@@ -255,9 +262,10 @@ class Raft:
         self.proposals.enqueue(proposal)
 
     def on_connection_change(self, peer: str, connected: bool) -> None:
-        """Record that ``peer`` has connected or disconnected. A disconnect aborts a snapshot transfer to it; if it is
-        the leader, it also shortens the election timeout and fails the reads that wait for it."""
+        """Record that ``peer`` has connected or disconnected. If the leader has disconnected, shorten the election
+        timeout and fail the reads that wait for it."""
         self.replication.on_connection_change(peer, connected)
+        self._snapshot_sender.on_connection_change(peer, connected)
         if connected:
             if peer not in self.replication.progress:
                 self._non_members.add(peer)
@@ -265,7 +273,6 @@ class Raft:
         self._non_members.discard(peer)
         self.timeouts.forget_peer(peer)
         self.damage.forget_peer(peer)
-        self._snapshot_sender.end_transfer(peer)
         if peer == self.election.leader_id:
             self.election.on_leader_disconnected()
             self.reads.fail_forwarded()
@@ -273,7 +280,7 @@ class Raft:
     def send_heartbeats(self) -> None:
         """Send AppendEntries if this node leads. Safe while a cycle is waiting for the disk."""
         if self.is_leader and not self.log.must_sync_before_sending:
-            self.replication.send_append_entries()
+            self.replication.send_heartbeats(only_if_due=False)
 
     def discount_pause(self, seconds: float) -> None:
         """Extend the election and CheckQuorum deadlines by a time during which this process did not run, and so could
@@ -335,7 +342,7 @@ class Raft:
             self.election.tick(has_connections=bool(self.replication.connected))
         committed = self.replication.take_committed()
         if self.is_leader:
-            self.replication.send_heartbeats_if_due()
+            self.replication.send_heartbeats(only_if_due=True)
         self._handle_state_change()
         return to_updates(committed, self.proposals.mark_committed(committed))
 

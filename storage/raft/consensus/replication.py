@@ -3,6 +3,7 @@
 Beyond figure 2:
 
 - The leader sends entries while it writes them to its own disk, and pipelines its requests (dissertation §10.2).
+  ``append_sender`` decides what each follower gets.
 - The Log Matching Property is verified instead of assumed. If all machines were restored from backups of different
   ages, terms are reused, and two entries with the same index and term can differ. So the leader starts with an entry
   that the follower already has, and the follower compares the contents.
@@ -13,50 +14,32 @@ Beyond figure 2:
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Sequence
 from math import inf
 from typing import TypeVar
 
-from ....framework.records import record_class
 from ..interface import FollowerTrace, Role
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
-from ..transport.messages import AppendEntries, AppendEntriesResponse, MatchIndexCheck
+from ..transport.messages import AppendEntries, AppendEntriesResponse
+from .append_sender import AppendSender
 from .election import Election, LogDiverged
 from .outputs import Outbox
+from .progress import FollowerState, Progress
 from .pysyncobj_adapter import PySyncObjAdapter
 from .reasons import Reason
 from .timeouts import Timeouts
 
+_log = logging.getLogger(__name__)
+
 _Number = TypeVar("_Number", int, float)
 
-_MAX_APPEND_BYTES = 1 << 20  # of the entries in one request; a single entry may be larger
-_MAX_REQUESTS_PER_BURST = 8  # to one follower, before the others get their turn
-_MAX_CONFLICT_OVERLAPS = 10
-"""After how many conflicts the leader stops resuming one entry earlier than a follower has requested."""
 _CLOCK_DRIFT_FACTOR = 0.8
 """The fraction of a lease that the leader relies on, because a follower's clock may run faster than its own."""
 _COMMIT_BROADCAST_DELAY_SECONDS = 0.002
 """How long a new commit index waits for the next entries to carry it. The client gets its response first, and a busy
 leader needs no separate message."""
-
-
-@record_class(slots=True)
-class Progress:
-    """What the leader knows about one follower or learner. Times are on the leader's clock."""
-
-    voter: bool
-    next_index: int
-    last_contact: float
-    match_index: int = 0  # the highest entry known to be on its disk
-    needs_snapshot: bool = False  # it needs entries that were compacted
-    read_round: int = 0  # the latest round of heartbeats that it has acknowledged
-    lease_expiry: float = 0.0  # it votes for no other node until then
-    round_trip_seconds: float | None = None  # including its fsync
-    fsync_seconds: float = 0.0
-    sampled_at: float = 0.0  # when a round trip was last passed to the timeouts
-    overlap_term: int = 0  # the term in which it was sent an entry to compare
-    conflict_overlaps: int = 0  # counts up to _MAX_CONFLICT_OVERLAPS
 
 
 class Replication:
@@ -81,6 +64,7 @@ class Replication:
         self._timeouts = timeouts
         self._can_send = can_send
         self._clock = clock
+        self._sender = AppendSender(log, outbox, timeouts, clock, lambda: (self.commit_index, self.read_round))
         self.progress: dict[str, Progress] = {}
         """For each other member, including learners."""
         self.connected: set[str] = set()
@@ -97,7 +81,6 @@ class Replication:
         self._broadcast_commit_index = 0  # the commit index in the last broadcast
         self._last_taken_index = log.last_applied  # the last entry that ``take_committed`` has returned
         self._lease_revoked = False
-        self._next_heartbeat_at = 0.0
         self._first_response_due_at = 0.0
 
     # All roles
@@ -122,20 +105,24 @@ class Replication:
         peers = [server for server in self._log.configuration.servers if server.id != self._node_id]
         previous = self.progress
         self.progress = {
-            peer.id: previous.get(peer.id) or Progress(peer.voter, self._log.last_index + 1, self._clock())
-            for peer in peers
+            peer.id: previous.get(peer.id) or self._new_progress(peer.voter, self._log.last_index + 1) for peer in peers
         }
         for peer in peers:
             self.progress[peer.id].voter = peer.voter
         self._election.other_voters = [peer.id for peer in peers if peer.voter]
         self._adapter.set_voters(self._election.other_voters)
+        self._timeouts.set_peers({peer.id: peer.voter for peer in peers})
         self.needs_broadcast = True
 
+    def _new_progress(self, voter: bool, next_index: int) -> Progress:
+        return Progress(voter, self._sender.with_overlap(next_index), self._clock(), self._clock())
+
     def on_connection_change(self, peer: str, connected: bool) -> None:
-        """Record whether ``peer`` is connected. After a reconnect it has to compare an entry again, because it may have
-        been restored from a backup."""
-        if peer in self.progress:
-            self.progress[peer].overlap_term = 0
+        """Record whether ``peer`` is connected. The requests in flight are lost, so it is probed. It has to compare an
+        entry again, because it may have been restored from a backup."""
+        if (progress := self.progress.get(peer)) is not None:
+            after_match = self._sender.with_overlap(progress.match_index + 1)
+            self._sender.probe(progress, after_match if progress.match_index else progress.next_index)
         if connected:
             self.connected.add(peer)
             self.needs_broadcast = True
@@ -149,7 +136,9 @@ class Replication:
         which is the last one in the log."""
         self.transferring_leadership = self._lease_revoked = False
         no_op_index, now = self._log.last_index, self._clock()
-        self.progress = {peer: Progress(progress.voter, no_op_index, now) for peer, progress in self.progress.items()}
+        self.progress = {
+            peer: self._new_progress(progress.voter, no_op_index) for peer, progress in self.progress.items()
+        }
         # The timeouts adapt only when responses arrive. If a round trip takes longer than the initial timeout, a new
         # leader would step down before its first response, and the cluster would never commit. The election has just
         # taken one round trip to a quorum, so CheckQuorum starts to count only after that much time.
@@ -190,6 +179,9 @@ class Replication:
         return [voter for voter in self._election.other_voters if self.progress[voter].last_contact <= since]
 
     def _on_quorum_lost(self) -> None:
+        seconds = self._timeouts.check_quorum
+        silent = ", ".join(self.silent_voters(self._clock() - seconds))
+        _log.warning("stepping down as the leader: quorum lost, no response from %s for %.1f s", silent, seconds)
         self._outbox.explain(Reason.NO_QUORUM)
         self._election.become_follower(self._election.term)
 
@@ -224,54 +216,20 @@ class Replication:
         if is_unsent and self._is_leader and self.progress:
             self.commit_broadcast_at = self._clock() + _COMMIT_BROADCAST_DELAY_SECONDS
 
-    def send_heartbeats_if_due(self) -> None:
-        """Send AppendEntries to all members if none was sent for a heartbeat interval."""
-        if self._clock() > self._next_heartbeat_at:
-            self.send_append_entries()
+    def send_heartbeats(self, *, only_if_due: bool) -> None:
+        now = self._clock()
+        for peer, progress in sorted(self.progress.items()):
+            if (now > progress.heartbeat_at or not only_if_due) and self._is_reachable(peer):
+                self._sender.send_heartbeat(peer, progress)
 
     def send_append_entries(self) -> None:
-        """Send each connected, uncongested member the entries that it has not been sent yet, or else a heartbeat."""
-        self._next_heartbeat_at = self._clock() + self._timeouts.heartbeat
+        """Send each member the entries, the commit index and the read round that it lacks, if its state allows that."""
         for peer, progress in sorted(self.progress.items()):
-            if peer in self.connected and self._can_send(peer):
-                self._replicate_to(peer, progress)
+            if self._is_reachable(peer):
+                self._sender.send_entries(peer, progress)
 
-    def _replicate_to(self, peer: str, progress: Progress) -> None:
-        """Send ``peer`` a bounded burst of AppendEntries from its next index, and advance that index optimistically. If
-        the entries were compacted, mark it as needing a snapshot and send only a heartbeat."""
-        log, next_index = self._log, progress.next_index
-        progress.needs_snapshot = next_index <= log.first_index
-        if progress.needs_snapshot:
-            next_index = log.last_index + 1  # it rejects this heartbeat, but does not start an election
-        elif progress.overlap_term != self._adapter.term:
-            progress.overlap_term = self._adapter.term
-            next_index = max(next_index - 1, log.first_index + 1)  # an entry that it can compare with its own
-        for _ in range(_MAX_REQUESTS_PER_BURST):
-            entries = log.entries_from(next_index, _MAX_APPEND_BYTES)
-            self._send_request(peer, next_index - 1, entries)
-            if not entries:
-                return
-            next_index = progress.next_index = entries[-1].index + 1
-            if next_index > log.last_index:
-                return
-
-    def _send_request(self, peer: str, prev_log_index: int, entries: list[Entry]) -> None:
-        """Send one AppendEntries. It waits for the disk only if the term or a configuration change is not durable."""
-        request = AppendEntries(
-            term=self._adapter.term,
-            prev_log_index=prev_log_index,
-            prev_log_term=self._log.entry_at(prev_log_index).term,
-            entries=entries,
-            leader_commit=self.commit_index,
-            read_round=self.read_round,
-            sent_at=self._clock(),
-            lease_seconds=self._timeouts.lease,
-            election_timeout_seconds=self._timeouts.election,
-        )
-        if self._log.must_sync_before_sending:
-            self._outbox.send_after_sync(peer, request)
-        else:
-            self._outbox.send_now(peer, request)
+    def _is_reachable(self, peer: str) -> bool:
+        return peer in self.connected and self._can_send(peer)
 
     # The leader: responses
 
@@ -284,55 +242,47 @@ class Replication:
         if response.next_index - 1 > self._log.last_index:
             return
         now = progress.last_contact = self._clock()
-        progress.round_trip_seconds, progress.fsync_seconds = now - response.sent_at, response.fsync_seconds
-        if response.sent_at >= progress.sampled_at:  # one sample per round trip, or one pause would count many times
+        sent_at = abs(response.sent_at)
+        progress.round_trip_seconds, progress.fsync_seconds = now - sent_at, response.fsync_seconds
+        if sent_at >= progress.sampled_at:  # one sample per round trip, or one pause would count many times
             progress.sampled_at = now
             self._timeouts.record_round_trip(peer, progress.round_trip_seconds)
         progress.read_round = max(progress.read_round, response.read_round)
         if not self._lease_revoked:
             # The follower started its lease when the request arrived, which is certainly not before it was sent.
-            expiry = response.sent_at + self._timeouts.guaranteed_lease * _CLOCK_DRIFT_FACTOR
+            expiry = sent_at + self._timeouts.guaranteed_lease * _CLOCK_DRIFT_FACTOR
             progress.lease_expiry = max(progress.lease_expiry, expiry)
-        if response.success:
-            self.record_match(peer, response.next_index - 1)
-        else:
-            self._back_up_next_index(peer, progress, response)
-        # A member that waits for a snapshot rejects every request. Retrying immediately would keep both nodes busy.
-        is_waiting = progress.needs_snapshot and progress.next_index <= self._log.first_index
-        self.needs_broadcast = self.needs_broadcast or (progress.next_index <= self._log.last_index and not is_waiting)
+        was_paused = progress.is_paused
+        self._sender.handle_response(peer, progress, response)
+        # While it was paused, it may also have missed a commit index or a read round.
+        has_missed = (
+            was_paused and not progress.is_paused and progress.announced != (self.commit_index, self.read_round)
+        )
+        self.needs_broadcast = self.needs_broadcast or has_missed or self._sender.has_unsent(progress)
 
-    def _back_up_next_index(self, peer: str, progress: Progress, rejection: AppendEntriesResponse) -> None:
-        """Lower a member's next index after it has rejected AppendEntries (§5.3), but never to or below its match
-        index. If it seems to have lost acknowledged entries, send it a MatchIndexCheck."""
-        next_index, first_index = rejection.next_index, self._log.first_index
-        if not rejection.conflict:
-            # The follower's log is too short, and ``next_index`` is its end. An end below the match index means either
-            # that this rejection was delayed or that the follower has lost data. Only the follower can tell which.
-            if next_index <= progress.match_index:
-                self._outbox.send_after_sync(peer, MatchIndexCheck(self._adapter.term, progress.match_index))
-            # Requests are pipelined, so a conflict is often followed by "too short" for the requests behind it. These
-            # must not move the next index forward again, or the leader would retry after the conflicting entries
-            # forever.
-            next_index = min(next_index, progress.next_index)
-        if not rejection.conflict or progress.conflict_overlaps < _MAX_CONFLICT_OVERLAPS:
-            # Resume one entry earlier, so that the follower compares an entry that it has. A follower that has
-            # compacted its log up to that entry cannot check the one before it, and reports a conflict every time.
-            # That is why the overlap is given up after several conflicts.
-            progress.conflict_overlaps += rejection.conflict
-            if next_index > first_index:
-                next_index = max(next_index - 1, first_index + 1)
-        progress.next_index = max(progress.match_index + 1, next_index)
-
-    def record_match(self, peer: str, index: int) -> None:
-        """Record that ``peer`` has the log on disk up to ``index``. Its match index and next index never decrease."""
+    def on_snapshot_sent(self, peer: str, index: int) -> None:
+        """Record that ``peer`` has everything up to ``index`` on disk, and send the later entries in this cycle."""
         progress = self.progress[peer]
-        progress.match_index = max(progress.match_index, index)
-        progress.next_index = max(progress.next_index, index + 1)
+        progress.record_match(index, self._log.last_index, self._clock())
+        self._sender.replicate(progress)
+        self.needs_broadcast = True
 
     def reset_progress(self, peer: str) -> None:
         """Forget which entries ``peer`` has acknowledged, because it may have lost them."""
         if (progress := self.progress.get(peer)) is not None:
-            progress.match_index, progress.next_index, progress.conflict_overlaps = 0, self._log.last_index + 1, 0
+            progress.match_index = 0
+            self._sender.probe(progress, self._log.last_index + 1)
+
+    def is_caught_up(self, peer: str) -> bool:
+        """Return whether ``peer`` can vote without delaying commits: it has the whole log, or else neither its last
+        round of catching up nor the current one has taken an election timeout (dissertation §4.2.1)."""
+        progress = self.progress.get(peer)
+        if progress is None or progress.state is not FollowerState.REPLICATE:
+            return False
+        seconds = max(progress.last_round_seconds, self._clock() - progress.round_started_at)
+        # The election timeout ignores learners, and no round can be shorter than the distance to this one allows.
+        limit = self._timeouts.election + self._timeouts.round_trip(peer)
+        return progress.match_index == self._log.last_index or seconds < limit
 
     def match_index(self, peer: str) -> int:
         """Return the highest index known to be on ``peer``'s disk, or 0 if it is not a member."""
@@ -378,6 +328,10 @@ class Replication:
         election.accept_leader(leader)
         election.extend_leader_lease(request.lease_seconds)
         self._timeouts.adopt_leader_timeout(request.election_timeout_seconds)
+        if request.is_bare_heartbeat:
+            election.become_follower(request.term, leader)
+            self._respond(leader, request, success=True, next_index=1, conflict=False)  # as in a keepalive
+            return
         own_prev_term = log.term_at(request.prev_log_index)
         if own_prev_term != request.prev_log_term:
             if own_prev_term is not None and request.prev_log_index <= self.commit_index:

@@ -6,6 +6,7 @@ slow link for a failure. The leader sends its election timeout to the followers 
 
 from __future__ import annotations
 
+from collections.abc import Mapping
 from typing import Self
 
 _MIN_ELECTION_SECONDS = 0.8
@@ -24,6 +25,7 @@ class Timeouts:
         if not 1 <= multiplier <= 10:
             raise ValueError(f"performance_multiplier must be between 1 and 10, not {multiplier:g}")
         self._scale(multiplier)
+        self._is_voter: Mapping[str, bool] = {}
         self.guaranteed_lease = _LEASE_SECONDS
         """The part of ``lease`` that a leader can rely on. A follower may have a smaller multiplier, and after a
         restart it observes only its own lease."""
@@ -76,6 +78,17 @@ class Timeouts:
         """Limit a measured duration to the maximum election timeout."""
         return min(seconds, self._max_election)
 
+    def set_peers(self, is_voter: Mapping[str, bool]) -> None:
+        """Name the other members, and whether each one votes."""
+        for peer in self._is_voter.keys() - is_voter.keys():
+            self.forget_peer(peer)
+        self._is_voter = is_voter
+        self._update_election_timeout()
+
+    def round_trip(self, peer: str) -> float:
+        """Return the smoothed round trip to ``peer``, or 0 if it is unknown."""
+        return self._round_trips.get(peer, (0.0, 0.0))[0]
+
     def record_round_trip(self, peer: str, seconds: float) -> None:
         """Add a sample to ``peer``'s smoothed round trip (RFC 6298 §2), and update the election timeout."""
         smoothed, deviation = self._round_trips.get(peer, (seconds, seconds / 2))
@@ -101,12 +114,14 @@ class Timeouts:
         self._round_trips.pop(peer, None)
 
     def _update_election_timeout(self) -> None:
-        """Derive the election timeout from the slowest round trip and the leader's timeout, within fixed bounds."""
-        measured = max(
-            (
-                _ROUND_TRIPS_PER_ELECTION_TIMEOUT * smoothed + 4 * deviation
-                for smoothed, deviation in self._round_trips.values()
-            ),
-            default=0.0,
-        )
-        self.election = self.limit(max(self._min_election, self._leader_timeout, measured))
+        """Derive the election timeout from the fastest quorum, this node's disk and the leader's timeout. Neither a
+        commit nor an election waits for the other members, so they must not delay a failover."""
+        timeouts = {
+            node: _ROUND_TRIPS_PER_ELECTION_TIMEOUT * smoothed + 4 * deviation
+            for node, (smoothed, deviation) in self._round_trips.items()
+        }
+        is_voter = self._is_voter
+        own_disk = (seconds for node, seconds in timeouts.items() if node not in is_voter)
+        voters = sorted(seconds for node, seconds in timeouts.items() if is_voter.get(node))
+        quorum = voters[: (sum(is_voter.values()) + 1) // 2]
+        self.election = self.limit(max(self._min_election, self._leader_timeout, *own_disk, *quorum))

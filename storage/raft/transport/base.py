@@ -6,7 +6,12 @@ from collections.abc import Sequence
 from typing import Protocol
 
 from ..interface import Server
-from .messages import Message
+from .messages import AppendEntries, InstallSnapshot, Message
+
+
+def is_on_replication_stream(message: Message) -> bool:
+    """Return whether a message carries entries or a snapshot, or must stay in order with those that do."""
+    return not message.is_bare_heartbeat if isinstance(message, AppendEntries) else isinstance(message, InstallSnapshot)
 
 
 class Receiver(Protocol):
@@ -20,7 +25,10 @@ class Receiver(Protocol):
 
 
 class Transport(Protocol):
-    """Delivers the messages to a peer in order, intact and at most once, or else reports the connection as lost."""
+    """Delivers the messages to a peer intact and at most once, or else reports the connection as lost.
+
+    The replication stream is delivered in order. The other messages, such as heartbeats and votes, do not wait for it.
+    """
 
     async def start(self, receiver: Receiver) -> None:
         """Start to accept and open connections, and report their events to ``receiver``."""
@@ -32,7 +40,7 @@ class Transport(Protocol):
         """Send a message, or drop it if ``peer`` is not connected."""
 
     def can_send(self, peer: str) -> bool:
-        """Return whether ``peer`` is connected and its send buffer has space (flow control)."""
+        """Return whether ``peer`` is connected and reads its messages. The sender limits the replication stream."""
         ...
 
     async def close(self) -> None:

@@ -76,11 +76,17 @@ class AppendEntries:
     read_round: int
     """The leader's latest round of heartbeats for ReadIndex. The response echoes it."""
     sent_at: float
-    """The time on the leader's clock. The response echoes it, for the round trip and the start of the lease."""
+    """The time on the leader's clock. The response echoes it, for the round trip and the start of the lease. It
+    is negated in a bare heartbeat, because nothing else identifies the response of a 0.5.0 node to one."""
     lease_seconds: float
     """How long the receiver must not vote for another node."""
     election_timeout_seconds: float
     """The minimum election timeout, which the leader derives from the round trips."""
+
+    @property
+    def is_bare_heartbeat(self) -> bool:
+        """Whether the request says nothing about the log, whose first index is at least 1."""
+        return not self.prev_log_index
 
 
 @record_class(frozen=True, slots=True)

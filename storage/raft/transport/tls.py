@@ -1,8 +1,11 @@
 """The transport between real nodes: length-prefixed messages over mutual TLS.
 
 A peer is identified by its certificate, never by what it sends, and the TLS contexts verify that the certificate
-belongs to this cluster. A node dials every member to which it has no connection, and also uses the connections that
-others have opened. A new node that does not know any members yet can therefore still respond.
+belongs to this cluster. A node dials every member until it has two connections to it, and also uses those that others
+have opened. A new node that does not know any members yet can therefore still respond.
+
+The oldest connection carries the replication stream, and the newest one all other messages, so that a heartbeat or a
+vote never waits behind data. A node accepts any message on any connection, so the two sides need not agree on this.
 """
 
 from __future__ import annotations
@@ -17,7 +20,7 @@ from typing import Any, cast
 from ....framework.backoff import Backoff
 from ....framework.clients.dialing import connect_tls
 from ..interface import Server
-from .base import Receiver
+from .base import Receiver, is_on_replication_stream
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
 from .messages import Message
 
@@ -31,6 +34,8 @@ _BACKOFF = Backoff(0.1, 2.0)
 _TCP_USER_TIMEOUT_MILLISECONDS = 10_000
 _MAX_SEND_BUFFER_BYTES = 8 << 20  # per peer
 _LENGTH_PREFIX_BYTES = 4
+_CONNECTIONS_PER_PEER = 2
+_TCP_KEEPALIVE_SECONDS = 15
 
 PeerCertificate = Mapping[str, Any]
 """The format of ``ssl.SSLSocket.getpeercert``."""
@@ -50,6 +55,15 @@ def set_tcp_user_timeout(transport: asyncio.BaseTransport) -> None:
     connection = transport.get_extra_info("socket")
     if connection is not None and hasattr(socket, "TCP_USER_TIMEOUT"):
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, _TCP_USER_TIMEOUT_MILLISECONDS)
+
+
+def _enable_tcp_keepalive(transport: asyncio.BaseTransport) -> None:
+    """Keep an idle connection in the tables of NAT routers, and notice if its peer is gone before it is needed."""
+    connection = transport.get_extra_info("socket")
+    if connection is not None and hasattr(socket, "TCP_KEEPIDLE"):
+        connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
+            connection.setsockopt(socket.IPPROTO_TCP, option, _TCP_KEEPALIVE_SECONDS)
 
 
 class PeerConnection(asyncio.Protocol):
@@ -81,6 +95,7 @@ class PeerConnection(asyncio.Protocol):
             stream.abort()
             return
         set_tcp_user_timeout(stream)
+        _enable_tcp_keepalive(stream)
         self._transport, self.peer = stream, peer
         self._owner.register(self)
 
@@ -198,10 +213,10 @@ class TlsTransport:
                 self._dialing[peer] = address, asyncio.create_task(self._dial(peer, address))
 
     def send(self, peer: str, message: Message) -> None:
-        """Send a message on the newest connection to ``peer``, or drop it if there is none."""
+        """Send a message to ``peer``, or drop it if there is no connection."""
         connections = self._connections.get(peer)
         if connections:
-            connections[-1].send(encode(message))
+            connections[0 if is_on_replication_stream(message) else -1].send(encode(message))
 
     def can_send(self, peer: str) -> bool:
         """Return whether ``peer`` is connected and its send buffer is below the limit."""
@@ -233,28 +248,35 @@ class TlsTransport:
             self.receiver.on_connection_change(connection.peer, True)
 
     def unregister(self, connection: PeerConnection) -> None:
-        """Remove a closed connection, and notify the receiver if it was the last one to its peer."""
+        """Close the other connections to the same peer too, and notify the receiver, because messages may be lost."""
         connections = self._connections.get(connection.peer, [])
         if connection not in connections:  # this was already called
             return
-        connections.remove(connection)
-        if not connections:
-            del self._connections[connection.peer]
-            self.receiver.on_connection_change(connection.peer, False)
+        del self._connections[connection.peer]
+        for other in connections:
+            if other is not connection:
+                other.close()
+        self.receiver.on_connection_change(connection.peer, False)
 
     async def _dial(self, peer: str, address: str) -> None:
-        """Reconnect to ``peer`` with exponential backoff whenever there is no connection, until cancelled."""
+        """Reconnect to ``peer`` with exponential backoff whenever a connection is missing, until cancelled."""
         attempt = 1
         logged_rejection = ""
         while True:
-            connections = self._connections.get(peer)
+            connections = self._connections.get(peer, ())
             if connections:
                 lost = connections[-1].lost
                 # With TLS 1.3, a peer that rejects this node's certificate closes the connection after the handshake.
-                await asyncio.sleep(_BACKOFF.delay(attempt))
-                attempt = attempt + 1 if lost.done() else 1
-                await asyncio.wait([lost])
-                continue
+                await asyncio.sleep(_BACKOFF.delay(1))
+                if lost.done():
+                    await asyncio.sleep(_BACKOFF.delay(attempt))
+                    attempt += 1
+                    continue
+                if len(connections) >= _CONNECTIONS_PER_PEER:
+                    attempt = 1
+                    await asyncio.wait([lost])
+                    continue
+            count = len(connections)
             try:
                 await self._connect(peer, address)
             except Exception as error:  # nothing else would connect to this peer again
@@ -264,7 +286,7 @@ class TlsTransport:
                     _log.warning(
                         "failed to verify the certificate of node %s at %s: %s", peer, address, logged_rejection
                     )
-            if peer not in self._connections:
+            if len(self._connections.get(peer, ())) <= count:
                 await asyncio.sleep(_BACKOFF.delay(attempt))
                 attempt += 1
 

@@ -18,6 +18,11 @@ CASES = {
         "meanwhile also for n2 to run again, since 1.00 s, when n2 was killed",
         "Each new log segment",
     ),
+    "full window": (
+        "writers = 1 of 512KB every 10ms; at 0s: disk-delay n3 = 1s; at 200ms: kill n2; at 600ms: end",
+        "longest for the disk of n3",
+        "while n1 held back entry",
+    ),
     "slow leader": (
         "kill n3; at 90ms for 100ms: disk-delay n1 = 300ms; at 500ms: end",
         "disk: the disk of n1, since 0.10 s, when n1 appended entry 9 (disk-delay n1 = 300ms until 0.19 s)",
@@ -50,17 +55,16 @@ CASES = {
         "bandwidth n1 -> n3 = 4MB/s; at 620ms: kill n2; at 1.3s: end",
         "longest for a snapshot on the link between n1 and n3",
     ),
-    "resent entries": (
+    "backlog after a snapshot": (
         "writers = 1 of 64KB every 40ms; at 10ms for 200ms: kill n3; at 200ms: snapshot n1; "
         "bandwidth n1 -> n3 = 1MB/s; at 1s: kill n2; at 2s: end",
-        "when n1 sent entry 31 behind 46 entries in transit, 35 of them redundant",
-        "its log ends at entry 6 (first of 9 times",
-        "14   at 0.55 s, and 6 at the end. It was up to 1.2 s behind",
+        "when n1 sent entry 31 of 64 KB behind 5 entries in transit (",
+        "14   at 0.55 s, and 0 at the end. It was up to 575 ms behind",
     ),
     "small write in the entry of a large one": (
         "bandwidth = 2MB/s; writers = 1 of 100B every 20ms, 1 of 512KB every 1s; at 300ms: end",
-        "A write of 100 B waited 255 ms",
-        "A write of 512 KB waited 255 ms",
+        "A write of 100 B waited 254 ms",
+        "A write of 512 KB waited 254 ms",
         "when n1 sent entry 7 of 512.",
     ),
     "small write behind a large one": (
@@ -69,7 +73,7 @@ CASES = {
     ),
     "write that outlasts its writers statement": (
         "bandwidth = 2MB/s; writers = 0; at 10ms for 50ms: writers = 1 of 512KB; at 400ms: end",
-        "A write of 512 KB waited 255 ms, from 0.01 s to 0.26 s, longest for the link",
+        "A write of 512 KB waited 254 ms, from 0.01 s to 0.26 s, longest for the link",
     ),
     "leader that writes a later entry": (
         "rtt = 4ms; writers = 1 every 1s; at 2ms: writers = 4 of 512KB every 1s; at 200ms: end",
@@ -87,12 +91,8 @@ CASES = {
         "writers = 1 of 64KB every 40ms; at 10ms for 200ms: kill n3; at 200ms: snapshot n1; "
         "bandwidth n1 -> n3 = 100MB/s; when n1 sends InstallSnapshot: kill n2; "
         "when n3 sends InstallSnapshotResponse: disk-delay n3 = 100ms; at 1.5s: end",
-        "when n3 received entry 38 of 64 KB (disk-delay n3 = 100ms)",
-    ),
-    "idle leader after a snapshot": (
-        "at 10ms for 200ms: kill n3; at 200ms: snapshot n1; at 1.2s: kill n2; at 1.5s: end",
-        "consensus: the next heartbeat or write on n1",
-        "when n1 received a response from n3, but did not send entry",
+        "n1 and n3 reconnect",
+        "when n3 received entry 31 of 64 KB (disk-delay n3 = 100ms)",
     ),
     "behind a lost heartbeat": (
         "kill n2; writers = 1 every 200ms; at 90ms for 20ms: loss n1 -> n3 = 99%; at 400ms: end",
@@ -130,8 +130,7 @@ CASES = {
 @pytest.mark.parametrize("name", CASES)
 def test_the_report_explains_a_wait(name):
     experiment, *sentences = CASES[name]
-    violations = ["the same data was sent many times"] * (name == "resent entries")
-    text = report(simulate(*experiment.split(";"), violations=violations))
+    text = report(simulate(*experiment.split(";")))
     assert [sentence for sentence in sentences if sentence not in text] == [], text
 
 

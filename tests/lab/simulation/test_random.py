@@ -14,10 +14,10 @@ from caveau.lab.simulation.world import simulate_run
 
 pytestmark = pytest.mark.heavy
 
-ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "4"))
+ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "6"))
 
 
 @pytest.mark.parametrize("seed", range(ROUNDS))
 def test_random_experiments(seed):
-    text = random_experiment(2 * seed)
+    text = random_experiment(seed)
     assert simulate_run(parse_experiment(text), seed).violations == [], text

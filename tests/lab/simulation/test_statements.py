@@ -177,9 +177,7 @@ def test_a_follower_needs_a_snapshot_only_after_a_forced_compaction():
     outage = "at 100ms for 300ms: kill n3", "at 2.5s: end"
     assert "snapshot" not in report(simulate(*outage))
     text = report(simulate(*outage, "at 350ms: snapshot leader"))
-    assert re.search(
-        r"n1 compacts its log.*n1 and n3 reconnect.*n1 sends a snapshot.*n3 installs a snapshot", text, re.S
-    )
+    assert re.search(r"n1 compacts its log.*n3 starts.*n1 sends a snapshot.*n3 installs a snapshot", text, re.S)
 
 
 @pytest.mark.parametrize(("rate", "earliest", "latest"), [(4, 0.15, 0.41), (0.4, 1.9, 4.1)])

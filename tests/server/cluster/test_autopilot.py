@@ -148,3 +148,17 @@ async def test_metrics_show_how_many_members_can_fail():
     }  # fmt: skip
     cluster.engine.is_leader = False
     assert not gauges()
+
+
+@pytest.mark.parametrize(
+    ("state", "is_problem"),
+    [({"caught_up": False}, False), ({"needs_snapshot": True}, True), ({"seconds_without_progress": 11.0}, True)],
+)
+async def test_a_node_that_responds_but_lacks_data_is_not_promoted(state, is_problem):
+    cluster = Cluster(Server("b", "b:1", voter=False))
+    cluster.engine.peers["b"] = Peer("b", True, 50, 0.1, **state)
+    for _ in range(2):
+        await cluster.autopilot.tick()
+        cluster.clock.advance(60)
+    assert cluster.voters == {"a"}
+    assert cluster.autopilot.failures() == ({"b": "node b at b:1 is lagging behind"} if is_problem else {})

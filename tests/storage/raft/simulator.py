@@ -18,7 +18,7 @@ from unittest.mock import patch
 from caveau.lab.experiments.run import Fault
 from caveau.lab.simulation import loop
 from caveau.lab.traced_raft import TracedRaft
-from caveau.storage.raft.consensus import membership, replication
+from caveau.storage.raft.consensus import append_sender, membership, progress
 from caveau.storage.raft.consensus.proposals import Proposal
 from caveau.storage.raft.interface import Configuration, Server
 from caveau.tests.simulation.timeline import write_timeline
@@ -308,7 +308,10 @@ def simulate(
 
     async def run() -> World:
         world = World(seed, voters, profile, raft_class)
-        with patch.object(replication, "_MAX_APPEND_BYTES", world.max_append_bytes):
+        with (
+            patch.object(append_sender, "_MAX_APPEND_BYTES", world.max_append_bytes),
+            patch.object(progress, "_MAX_INFLIGHT_BYTES", 8 * world.max_append_bytes),
+        ):
             await world.run(steps)
         return world
 

@@ -137,7 +137,7 @@ async def test_a_slow_but_connected_node_needs_no_snapshot(tmp_path: Path) -> No
         with stalled_disk(slow):
             for i in range(15):  # more than the trailing entries, and enough pages for a compaction
                 await leader.propose({f"k{i}/{j}": bytes(500) for j in range(100)})
-            await eventually(lambda: leader.status.first_index >= last_replicated)
+            await eventually(lambda: leader.status.first_index >= last_replicated - 1)
         await slow.read_index()
         assert len(await slow.table.list("")) == 15
         assert not any(event[::2] == ("applied", None) for event in three.listeners["c"].events)

@@ -78,7 +78,7 @@ class Node(SimulatedHost):
         super().__init__(name, world.names, world.wires, rng, timeouts, world.raft_class)
         self.world, self.name, self.number = world, name, world.names.index(name)
         self.clock_rate = rng.uniform(0.9, 1.1)
-        self.state = self._state = VerifiedState(configuration, padding=3_000_000, room=10)  # several chunks
+        self.state = self._state = VerifiedState(configuration, padding=300_000, room=10)  # several chunks
         self.raft: TracedRaft | None = None
         self.is_up = False
         self.lost_log = False  # and has not recovered yet

@@ -63,3 +63,19 @@ def test_a_write_buffer_that_is_far_too_full_is_flushed_before_the_next_commit()
     node.run_cycle()
     node.state_machine.crash(power=False)
     assert len(node.state_machine.rows) == 20
+
+
+def test_a_leader_keeps_a_bounded_log_for_a_member_that_is_offline():
+    node = Node()
+    node.state_machine.size_bytes = 0
+    node.win_election()
+    node.replicate("bc")
+    node.raft.on_connection_change("c", False)
+    for megabytes, is_kept in ((4, True), (15, False)):
+        for _ in range(megabytes):
+            node.propose(1 << 20)
+            node.replicate()
+            node.run_background()
+        assert (node.raft.log.first_index == 1) is is_kept
+        node.run_cycle()
+        assert node.background == []  # the long log causes no further checkpoints

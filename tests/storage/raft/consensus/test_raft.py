@@ -113,6 +113,7 @@ def test_a_stale_leader_is_rejected_with_the_current_term(node: Node) -> None:
 
 def test_a_successful_response_never_lowers_the_progress(node: Node) -> None:
     node.win_election()
+    node.replicate()
     for _ in range(5):
         node.propose()
     node.run_cycle()
@@ -138,9 +139,9 @@ def test_rejections_of_pipelined_requests_do_not_override_a_conflict(node: Node)
     for _ in range(5):
         node.propose()
     node.run_cycle()
-    assert node.raft.replication.progress["b"].next_index == 12
+    sent_at, node.now = node.now, node.now + 0.01
     for message in responses:
-        node.receive_response("b", message.next_index, success=False, conflict=message.conflict)
+        node.receive_response("b", message.next_index, success=False, conflict=message.conflict, sent_at=sent_at)
     assert node.raft.replication.progress["b"].next_index == 2
 
 
@@ -365,6 +366,8 @@ def test_a_leader_commits_entries_of_earlier_terms_only_together_with_one_of_its
 
 def test_a_response_after_the_quorum_requires_no_cycle(node: Node) -> None:
     node.win_election()
+    node.replicate("bc")
+    node.propose()
     node.run_cycle()
     next_index = node.raft.log.last_index + 1
     assert node.receive_response("b", next_index)  # a majority has the entry

@@ -258,6 +258,7 @@ class TestLeaders:
     def test_repeat_heartbeats_during_idle_periods(self):
         node = node_in_role(Role.LEADER)
         for _ in range(3):
+            node.replicate("bc")
             sent = node.advance_time(0.11)
             assert append_requests(sent, "b") == append_requests(sent, "c") == [(3, [])]
 
@@ -275,6 +276,7 @@ class TestLeaders:
 
     def test_send_entries_from_next_index_if_the_last_log_index_is_not_below_it(self):
         node = node_in_role(Role.LEADER)
+        node.replicate()
         node.propose()
         node.propose()
         assert append_requests(node.run_cycle()) == [(3, [4, 5])]

@@ -40,6 +40,15 @@ def leader(last=20):
     return node
 
 
+def established_leader():
+    """The same leader, when both followers have its whole log and its commit index."""
+    node = leader()
+    node.replicate("bc")
+    node.advance_time(0.01)
+    node.replicate("bc")
+    return node
+
+
 def delayed_heartbeat(term):
     return AppendEntriesDelayed(AppendEntries(term, 5, 1, [], 3, 7, 2.0, 0.5, 0.8))
 
@@ -79,7 +88,7 @@ def test_a_new_leader_announces_itself_with_an_entry_of_its_term():
 
 
 def test_entries_are_sent_once_and_without_waiting_for_responses():
-    node = leader()
+    node = established_leader()
     for index in (21, 22):
         node.propose()
         assert append_requests(node.run_cycle()) == [(index - 1, [index])]
@@ -88,7 +97,7 @@ def test_entries_are_sent_once_and_without_waiting_for_responses():
 
 
 def test_an_idle_leader_sends_heartbeats():
-    node = leader()
+    node = established_leader()
     due = node.now + node.timeouts.heartbeat
     node.now = due
     assert node.run_cycle() == []
@@ -97,7 +106,7 @@ def test_an_idle_leader_sends_heartbeats():
 
 @pytest.mark.parametrize("obstacle", ["disconnected", "congested"])
 def test_a_follower_gets_entries_when_it_is_reachable_again(obstacle):
-    node = leader()
+    node = established_leader()
     node.congested.add("b") if obstacle == "congested" else node.raft.on_connection_change("b", False)
     assert node.run_cycle() == []
     node.propose()
@@ -115,14 +124,14 @@ def test_a_follower_gets_entries_when_it_is_reachable_again(obstacle):
 def test_a_backlog_is_sent_in_bounded_messages():
     node = leader()
     node.congested = {"b", "c"}
-    for _ in range(9):
-        node.propose(size=600_000)
+    for _ in range(4):
+        node.propose(size=2_200_000)
         node.run_cycle()
     node.congested = {"c"}
     node.receive_response("b", 21)
-    assert append_requests(node.run_cycle()) == [(index - 1, [index]) for index in range(21, 29)]
+    assert append_requests(node.run_cycle()) == [(index - 1, [index]) for index in (21, 22)]
     node.receive_response("b", 22)
-    assert append_requests(node.run_cycle()) == [(28, [29])]
+    assert append_requests(node.run_cycle()) == [(22, [23])]
 
 
 @pytest.mark.parametrize(("voters", "needed"), [("ab", 1), ("abc", 1), ("abcd", 2), ("abcde", 2)])
@@ -182,8 +191,6 @@ def test_the_leader_goes_back_to_the_last_entry_of_a_follower_with_a_short_log()
     for _ in range(12):
         node.receive_response("b", 18, success=False)
         assert append_requests(node.run_cycle()) == [(16, [17, 18, 19, 20])]
-    node.receive_response("b", 18, success=False, conflict=True)
-    assert append_requests(node.run_cycle())[0][0] == 16
     node.receive_response("b", 2, success=False)
     assert append_requests(node.run_cycle()) == [(1, list(range(2, 21)))]
 
@@ -192,10 +199,10 @@ def test_the_leader_stops_going_further_back_than_a_follower_asks():
     """A follower whose log starts at its commit index cannot check the entry before that."""
     node = leader()
     preceding = []
-    for _ in range(11):
+    for _ in range(2):
         node.receive_response("b", 18, success=False, conflict=True)
         preceding.append(append_requests(node.run_cycle())[0][0])
-    assert preceding == [16] * 10 + [17]
+    assert preceding == [16, 17]
 
 
 def test_the_leader_starts_again_with_a_follower_that_recovers_its_log():
@@ -207,9 +214,8 @@ def test_the_leader_starts_again_with_a_follower_that_recovers_its_log():
     assert node.raft.replication.match_index("b") == 0
     node.propose()
     assert append_requests(node.run_cycle()) == [(20, [21])]
-    for _ in range(10):
-        node.receive_response("b", 8, success=False, conflict=True)
-        assert append_requests(node.run_cycle())[0][0] == 6
+    node.receive_response("b", 8, success=False, conflict=True)
+    assert append_requests(node.run_cycle())[0][0] == 6
 
 
 @pytest.mark.parametrize(("next_index", "lost"), [(10, True), (11, False)])
@@ -227,15 +233,15 @@ def test_a_follower_that_needs_compacted_entries_gets_only_heartbeats(next_index
     node = leader()
     node.raft.log.compact(10)
     node.receive_response("b", next_index, success=False)
-    node.raft.replication.send_append_entries()
+    node.raft.replication.send_heartbeats(only_if_due=False)
     assert append_requests(node.sent) == [(20, []) if needs_snapshot else (10, list(range(11, 21)))]
-    assert node.raft.replication.progress["b"].needs_snapshot is needs_snapshot
+    assert node.raft.replication.progress["b"].state == ("snapshot" if needs_snapshot else "probe")
 
 
 def test_a_follower_that_has_installed_a_snapshot_gets_the_entries_after_it():
     node = leader()
     node.receive_response("b", 5, success=False)
-    node.raft.replication.record_match("b", 18)
+    node.raft.replication.on_snapshot_sent("b", 18)
     assert append_requests(node.run_cycle()) == [(18, [19, 20])]
 
 
@@ -289,7 +295,7 @@ def test_the_only_voter_reveals_its_term_only_when_that_is_on_disk():
     node.recover()
     node.raft.on_connection_change("b", True)
     assert (node.run_cycle(), node.raft.is_leader) == ([], True)
-    assert append_requests(node.run_cycle()) == [(1, [2]), (2, [])]
+    assert append_requests(node.run_cycle()) == [(1, [2])]
 
 
 def test_a_reconnected_follower_never_has_to_compare_the_first_entry_of_the_log():
@@ -304,10 +310,10 @@ def test_a_reconnected_follower_never_has_to_compare_the_first_entry_of_the_log(
 
 
 def test_the_last_part_of_a_backlog_is_not_held_back():
-    node = leader()
+    node = established_leader()
     node.congested = {"b", "c"}
     for _ in range(2):
-        node.propose(size=600_000)
+        node.propose(size=2_200_000)
         node.run_cycle()
     node.congested = {"c"}
     node.raft.replication.send_append_entries()

@@ -110,6 +110,12 @@ def test_a_damaged_follower_gets_one_snapshot_for_each_request(leader):
 
 def test_a_lost_chunk_is_sent_again_and_hashed_once(leader):
     first = leader.start_transfer()
+    for _ in range(2):  # on a slow link, it is still in transit
+        leader.wait(60)
+        leader.step("c", WANTS_SNAPSHOT)
+        assert leader.chunks() == []
+    leader.receive_response("c", 3)  # to a later request
+    leader.run_cycle()
     leader.wait(4)
     assert leader.chunks() == []
     leader.wait(2)
@@ -118,6 +124,38 @@ def test_a_lost_chunk_is_sent_again_and_hashed_once(leader):
     leader.acknowledge(first)
     [last] = leader.chunks()
     assert last.sha256 == hashlib.sha256(first.data + last.data).digest()
+
+
+def test_a_duplicate_response_does_not_duplicate_a_chunk(leader):
+    first = leader.start_transfer()
+    for count in (1, 0):
+        leader.acknowledge(first)
+        assert len(leader.chunks()) == count
+
+
+@pytest.fixture
+def first_chunk(leader):
+    """The start of a transfer to ``c``, which lags and has just lost its connection."""
+    leader.write(20)
+    leader.wait(0.2)
+    [first] = leader.chunks() + leader.chunks()
+    leader.raft.on_connection_change("c", False)
+    return first
+
+
+def test_a_transfer_resumes_after_a_reconnect(leader, first_chunk):
+    leader.wait(30)
+    assert leader.chunks() == []
+    leader.raft.on_connection_change("c", True)
+    leader.run_cycle()
+    leader.acknowledge(first_chunk)  # while the leader reads that chunk again
+    [last] = leader.chunks()
+    assert (last.transfer_id, last.offset) == (first_chunk.transfer_id, len(first_chunk.data))
+
+
+def test_the_snapshot_for_a_follower_that_stays_away_is_released(leader, first_chunk):
+    leader.wait(61)
+    assert (leader.chunks(), leader.open_snapshots) == ([], [])
 
 
 @pytest.mark.parametrize(("peer", "term", "transfer_id"), [("b", 1, 1), ("c", 0, 1), ("c", 1, 2)])

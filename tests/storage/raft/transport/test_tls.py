@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
-from caveau.storage.raft.transport.messages import Message, TimeoutNow
+from caveau.storage.raft.transport.messages import AppendEntries, Message, TimeoutNow
 from caveau.storage.raft.transport.tls import ALPN, TlsTransport, node_id_of
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.silent_peers import host_with_silent_first_address
@@ -86,6 +86,21 @@ async def test_one_connection_carries_messages_in_both_directions(ca: Certificat
     assert other.receiver.messages == [("a", TimeoutNow(term=2))]
     await other.transport.close()
     await eventually(lambda: not node.receiver.peers)
+
+
+async def test_a_blocked_replication_stream_holds_up_no_other_message(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: len(node.transport._connections.get("b", ())) == 2)
+    stream = node.transport._connections["b"][0]
+    stream._transport.pause_reading()
+    heartbeat = AppendEntries(1, 0, 0, [], 0, 0, -1.0, 0.5, 0.8)
+    for message in (AppendEntries(1, 1, 0, [], 0, 0, 1.0, 0.5, 0.8), heartbeat, MESSAGE):
+        other.transport.send("a", message)
+    await eventually(lambda: node.receiver.messages == [("b", heartbeat), ("b", MESSAGE)])
+    stream.close()  # the sender must learn that its request may be lost
+    await eventually(lambda: other.receiver.changes == [True, False, True])
+    await other.transport.close()
 
 
 async def test_a_peer_is_redialed_until_it_listens(ca: CertificateAuthority, node: Node) -> None:

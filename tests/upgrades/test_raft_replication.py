@@ -1,0 +1,75 @@
+"""A cluster is upgraded from the previous release node by node under writes, and goes back."""
+
+from __future__ import annotations
+
+import asyncio
+import sys
+from itertools import count
+
+import pytest
+from caveau.lab.links import RelayNetwork
+from caveau.lab.shape import Link
+from caveau.tests.server.cluster.servers import ServerCluster
+from caveau.tests.support import released
+from caveau.tests.support.waiting import eventually
+
+pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+
+
+@pytest.fixture(autouse=True)
+def _loop_never_blocks():
+    """Allow blocking calls, because the servers are other processes."""
+
+
+class MixedCluster(ServerCluster):
+    command: list[str]
+
+    async def launch(self, n):
+        await self.servers[n].start([*self.command, "server", f"-config={self._folder / f'n{n}.hcl'}"])
+
+    async def applied_index(self, n):
+        return (await self.request_with_retries(n, "GET", "sys/leader"))["raft_applied_index"]
+
+    async def replace(self, n, missed_megabytes):
+        """Restart a node with ``command``, wait until it has caught up, and return whether it needed a snapshot."""
+        await self.servers[n].stop()
+        state_files, other = set(self._folder.glob(f"n{n}/**/state-*.sqlite3")), (n + 1) % 3
+        for number in range(2 * missed_megabytes):
+            await self.request_with_retries(other, "PUT", f"lab/large{number % 6}", {"v": "x" * 500_000})
+        await self.launch(n)
+        await self.unseal(n)
+        await self.request_with_retries(other, "PUT", "lab/marker", {"v": "x"})
+        goal = await self.applied_index(other)
+
+        async def has_caught_up():
+            return await self.applied_index(n) >= goal
+
+        await eventually(has_caught_up, 120)
+        return state_files != set(self._folder.glob(f"n{n}/**/state-*.sqlite3"))
+
+
+async def test_entries_and_snapshots_are_replicated_in_both_directions(tmp_path):
+    cluster = MixedCluster(3, RelayNetwork(3, Link(), ServerCluster.services, plain=True), tmp_path / "cluster")
+    cluster.command = previous = released.command(released.NEWEST)
+    acknowledged = set()
+
+    async def keep_writing():
+        for number in count():
+            await cluster.request_with_retries(await cluster.wait_for_leader(), "PUT", f"lab/k/{number}", {"v": "x"})
+            acknowledged.add(str(number))
+
+    try:
+        await cluster.start()
+        async with asyncio.TaskGroup() as group:
+            writer = group.create_task(keep_writing())
+            for command in ([sys.executable, "-m", "caveau"], previous):
+                cluster.command, leader, written = command, await cluster.wait_for_leader(), len(acknowledged)
+                assert await cluster.replace((leader + 1) % 3, 22)
+                await cluster.replace((leader + 2) % 3, 0)
+                await cluster.replace(leader, 0)
+                assert len(acknowledged) > written
+            writer.cancel()
+        for n in range(3):
+            assert acknowledged <= set((await cluster.request_with_retries(n, "LIST", "lab/k"))["data"]["keys"])
+    finally:
+        await cluster.stop()
