@@ -50,8 +50,7 @@ _RESTORE_REPLICATION_TIMEOUT_SECONDS = 5.0
 _RESTORE_POLL_INTERVAL_SECONDS = 0.005
 _QUORUM_TIMEOUT_SECONDS = 5.0
 _QUORUM_POLL_INTERVAL_SECONDS = 0.01
-_CATCH_UP_TIMEOUT_SECONDS = 5.0
-_CATCH_UP_POLL_INTERVAL_SECONDS = 0.01
+_MAX_PROMOTION_LAG_ENTRIES = 1000
 
 
 class Driver:
@@ -352,14 +351,14 @@ class Driver:
         await self._change_configuration(membership.add_learner(server))
 
     async def promote(self, node_id: str) -> None:
-        """Make a learner a voter. Raises MembershipRefused unless it catches up with the log within a few seconds."""
-        replication, deadline = self._raft.replication, self._clock() + _CATCH_UP_TIMEOUT_SECONDS
-        while self.is_leader and self._clock() < deadline:
-            progress = replication.progress.get(node_id)
-            if progress is None or progress.voter or replication.is_caught_up(node_id):
-                break
-            await asyncio.sleep(_CATCH_UP_POLL_INTERVAL_SECONDS)
-        await self._change_configuration(membership.promote(node_id, replication.is_caught_up))
+        """Make a learner a voter. Raises MembershipRefused only if it is far behind, because scripts promote a node
+        that has just joined. An automatic promotion should also wait for ``Peer.caught_up``."""
+        replication, log = self._raft.replication, self._raft.log
+
+        def is_caught_up(learner: str) -> bool:
+            return replication.match_index(learner) + _MAX_PROMOTION_LAG_ENTRIES > log.last_index
+
+        await self._change_configuration(membership.promote(node_id, is_caught_up))
 
     async def demote(self, node_id: str) -> None:
         """Make a voter a learner. Raises MembershipRefused for the leader, or if no quorum would remain."""

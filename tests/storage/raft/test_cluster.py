@@ -166,6 +166,15 @@ async def test_a_learner_is_added_promoted_demoted_and_removed(tmp_path: Path) -
         await leader.propose({"alone": b""})
 
 
+async def test_an_operator_can_promote_a_node_that_has_only_just_joined(tmp_path: Path) -> None:
+    async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
+        leader = two.nodes["a"]
+        await leader.add(Server("c", two.address("c")))
+        await leader.promote("c")
+        await (late := await two.create_node("c")).open()
+        await eventually(lambda: len(late.status.configuration.voters) == 3)
+
+
 @also_real
 async def test_a_restored_snapshot_replaces_the_state_of_all_nodes(tmp_path: Path) -> None:
     async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
