@@ -35,7 +35,9 @@ _TCP_USER_TIMEOUT_MILLISECONDS = 10_000
 _MAX_SEND_BUFFER_BYTES = 8 << 20  # per peer
 _LENGTH_PREFIX_BYTES = 4
 _CONNECTIONS_PER_PEER = 2
-_TCP_KEEPALIVE_SECONDS = 15
+_TCP_KEEPALIVE_IDLE_SECONDS, _TCP_KEEPALIVE_INTERVAL_SECONDS = 2, 1
+"""Linux counts the idle time towards the user timeout. Unless several probes fit into the rest of it, one lost packet
+closes the connection, and with it all others to that peer."""
 
 PeerCertificate = Mapping[str, Any]
 """The format of ``ssl.SSLSocket.getpeercert``."""
@@ -62,8 +64,8 @@ def _enable_tcp_keepalive(transport: asyncio.BaseTransport) -> None:
     connection = transport.get_extra_info("socket")
     if connection is not None and hasattr(socket, "TCP_KEEPIDLE"):
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        for option in (socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL):
-            connection.setsockopt(socket.IPPROTO_TCP, option, _TCP_KEEPALIVE_SECONDS)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _TCP_KEEPALIVE_IDLE_SECONDS)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _TCP_KEEPALIVE_INTERVAL_SECONDS)
 
 
 class PeerConnection(asyncio.Protocol):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import socket
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -101,6 +102,18 @@ async def test_a_blocked_replication_stream_holds_up_no_other_message(ca: Certif
     stream.close()  # the sender must learn that its request may be lost
     await eventually(lambda: other.receiver.changes == [True, False, True])
     await other.transport.close()
+
+
+@pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="needs Linux")
+async def test_an_idle_connection_gets_several_probes_before_it_times_out(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: node.receiver.peers == {"b"})
+    connection = node.transport._connections["b"][0]._transport.get_extra_info("socket")
+    options = socket.TCP_KEEPIDLE, socket.TCP_KEEPINTVL, socket.TCP_USER_TIMEOUT
+    idle, interval, timeout_milliseconds = (connection.getsockopt(socket.IPPROTO_TCP, option) for option in options)
+    await other.transport.close()
+    assert idle + 5 * interval < timeout_milliseconds / 1000
 
 
 async def test_a_peer_is_redialed_until_it_listens(ca: CertificateAuthority, node: Node) -> None:
