@@ -126,6 +126,8 @@ def _check_support(parsed: Experiment, programs: list[str], *, simulates: bool) 
     if not simulates and (parsed.triggers or "clock-rate" in parsed.keywords):
         feature = "a trigger" if parsed.triggers else "clock-rate"
         raise CommandError(f"{feature} works only in a simulation. Add -seed=1", 1)
+    if not simulates and parsed.expects_progress:
+        raise CommandError("expect progress works only in a simulation. Add -seed=1", 1)
     if programs and any(expectation.measure == "leaderless" for expectation in parsed.expectations):
         raise CommandError("leaderless cannot be measured with -program, because it needs bare Raft nodes", 1)
 

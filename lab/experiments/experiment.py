@@ -120,6 +120,13 @@ class Experiment:
     max_election: float = 0.0
     """The end of a fixed range of election timeouts that starts at ``election``, or 0 if the timeout adapts."""
     triggers: tuple[Trigger, ...] = ()
+    expects_progress: bool = False
+    """Whether a violation of progress fails a run, instead of only being reported."""
+
+    @property
+    def can_check_progress(self) -> bool:
+        """Progress is promised only with the default rules, timeouts and clocks."""
+        return not (self.switched_off or any(self.timeouts) or "clock-rate" in self.keywords)
 
     @property
     def timeouts(self) -> tuple[float, float, float]:

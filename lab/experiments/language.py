@@ -92,6 +92,7 @@ class _Reader:
         self._triggers: list[Trigger] = []
         self._repeated: list[tuple[float, float, float, Statement]] = []
         self._expectations: list[Expectation] = []
+        self._expects_progress = False
         self._end = self._measured = 0.0
 
     def read(self, lines: list[tuple[str, str]]) -> Experiment:
@@ -133,7 +134,10 @@ class _Reader:
             joining=self._joining,
             triggers=tuple(self._triggers),
             switched_off=tuple(name for name, is_on in self._switches.items() if not is_on),
+            expects_progress=self._expects_progress,
         )
+        if experiment.expects_progress and not experiment.can_check_progress:
+            self._errors.append("expect progress: it requires the default rules, timeouts and clocks")
         for expectation in experiment.expectations:
             if (keyword := MEASURES[expectation.measure].about) and keyword not in experiment.clients:
                 self._errors.append(f"{expectation.text}: the experiment has no {keyword}")
@@ -182,6 +186,8 @@ class _Reader:
             if value.lower() not in ("on", "off"):
                 raise StatementError(f"{keyword} must be on or off")
             self._switches[keyword] = value.lower() == "on"
+        elif line.lower().split() == ["expect", "progress"]:
+            self._expects_progress = True
         elif line.lower().startswith("expect"):
             self._expectations.append(_parse_expectation(line))
         elif re.match(r"at\b", line, re.I):

@@ -18,13 +18,14 @@ _MAX_LISTED_RUNS = 10
 class Outcome(NamedTuple):
     """The result of one run. ``number`` is its seed if it was simulated, and otherwise its sequence number.
 
-    ``failed`` lists the unmet expectations and the violated Raft guarantees. ``unfired_triggers`` do not fail a run.
+    ``failed`` lists the unmet expectations and the violated Raft guarantees. The later fields do not fail a run.
     """
 
     number: int
     measures: Mapping[str, float]
     failed: Sequence[str]
     unfired_triggers: Sequence[str] = ()
+    progress_warnings: Sequence[str] = ()
 
     @property
     def exported_measures(self) -> dict[str, float | None]:
@@ -40,7 +41,8 @@ class Outcome(NamedTuple):
             violation.description for violation in run.violations
         ]
         measures = {name: MEASURES[name].evaluate(run) for name in applicable_measures(run)}
-        return cls(number, measures, failed, unfired_triggers(run))
+        warnings = [violation.description for violation in run.progress_warnings]
+        return cls(number, measures, failed, unfired_triggers(run), warnings)
 
 
 def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: str) -> list[str]:
@@ -69,6 +71,9 @@ def summarize_runs(experiment: Experiment, outcomes: Sequence[Outcome], label: s
         numbers = [outcome.number for outcome in outcomes if trigger.text in outcome.unfired_triggers]
         if numbers:
             parts.append(f"{trigger.text}: never triggered in {_list_runs(numbers, label)}")
+    for warning in sorted({warning for outcome in outcomes for warning in outcome.progress_warnings}):
+        numbers = [outcome.number for outcome in outcomes if warning in outcome.progress_warnings]
+        parts.append(f"Warning: {warning}: in {_list_runs(numbers, label)}")
     for failure, numbers in failed.items():
         qualifier = "not met in" if failure in expected else "in"
         parts.append(f"{failure}: {qualifier} {_list_runs(numbers, label)}")

@@ -52,9 +52,9 @@ def describe_traffic(run: Run) -> list[str]:
 
 
 def check_progress(run: Run) -> list[Violation]:
-    """Return the violations of a simulated run. Nothing is promised with other rules, timeouts or clocks."""
+    """Return the violations of a simulated run."""
     experiment = run.experiment
-    if experiment.switched_off or any(experiment.timeouts) or "clock-rate" in experiment.keywords:
+    if not experiment.can_check_progress:
         return []
     findings, paths = list(_check_traffic(run)), RequestPaths(run)
     for phase, until in zip(run.phases, [*(each.since for each in run.phases[1:]), experiment.end], strict=True):

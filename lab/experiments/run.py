@@ -245,6 +245,8 @@ class Run:
     leader_changes: list[LeaderChange] = field(default_factory=list)
     states: list[NodeState] = field(default_factory=list)
     violations: list[Violation] = field(default_factory=list)
+    progress_warnings: list[Violation] = field(default_factory=list)
+    """The violations of progress in an experiment without ``expect progress``. They do not fail the run."""
     decisions: list[Decision] = field(default_factory=list)
     phases: list[Phase] = field(default_factory=list)
     deliveries: list[Delivery] = field(default_factory=list)

@@ -57,12 +57,13 @@ def describe_run(run: Run) -> list[str]:
 
 
 def conclusions(run: Run) -> list[str]:
-    """Return notes on the events, and a sentence for each period without a leader and each unfired trigger."""
+    """Return notes on the events, and a sentence for each period without a leader, unfired trigger and warning."""
     unfired = [f"Never triggered: {trigger}" for trigger in unfired_triggers(run)]
     leaders = [state.node for state in run.states if not state.at and state.role == "leader"]
     warm_up = [_WARM_UP_NOTE] if run.states and leaders != [run.experiment.nodes[0]] else []
     clocks = [_CLOCK_NOTE] if "clock-rate" in run.experiment.keywords else []
-    return [*warm_up, *clocks, *describe_vacancies(run), *_final_membership(run), *unfired]
+    warnings = [f"Warning: {violation}" for violation in run.progress_warnings]
+    return [*warm_up, *clocks, *describe_vacancies(run), *_final_membership(run), *unfired, *warnings]
 
 
 def _changes_membership(run: Run) -> bool:

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import random
 
+from ..experiments.language import parse_experiment
 from ..experiments.vocabulary import EVENTS
 
 
 def random_experiment(seed: int) -> str:
     """Return the text of an experiment. Even seeds put safety to the test, and odd ones progress."""
-    return (_lasting_faults if seed % 2 else _overlapping_faults)(random.Random(seed))
+    text = (_lasting_faults if seed % 2 else _overlapping_faults)(random.Random(seed))
+    return f"{text}\nexpect progress" if parse_experiment(text).can_check_progress else text
 
 
 def _overlapping_faults(rng: random.Random) -> str:

@@ -38,7 +38,8 @@ def silenced_nodes() -> Iterator[None]:
 def simulate_run(experiment: Experiment, seed: int) -> Run:
     """Simulate one run of an experiment. The same seed gives the same run."""
     run = simulate(_perform(experiment, seed))
-    run.violations += check_progress(run)  # only here, because real nodes also depend on the load of the machine
+    findings = run.violations if experiment.expects_progress else run.progress_warnings
+    findings.extend(check_progress(run))  # only here, because real nodes also depend on the load of the machine
     return run
 
 

@@ -27,6 +27,7 @@ def test_experiment_meets_its_expectations(text):
     assert run.experiment.expectations
     assert not unmet_expectations(run), describe_run(run)
     assert bool(run.violations) == ("commit-rule = off" in text)
+    assert not run.progress_warnings
 
 
 def run_documented(title, *replacements):

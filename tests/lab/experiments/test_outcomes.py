@@ -12,3 +12,8 @@ def test_summary_lists_violations_across_runs():
         f"{expected}: not met in 1 of the runs: run 1",
         f"{stale}: in 1 of the runs: run 1",
     ]
+
+
+def test_a_summary_lists_the_runs_without_progress():
+    outcomes = [Outcome(1, {}, []), Outcome(2, {}, [], progress_warnings=["writes stopped"])]
+    assert "Warning: writes stopped: in 1 of the runs: seed 2" in summarize_runs(parse_experiment(""), outcomes, "seed")

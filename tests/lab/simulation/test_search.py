@@ -44,21 +44,44 @@ def break_sending(monkeypatch):
 )
 def test_a_lack_of_progress_is_a_violation(break_sending, peers, copies, violations):
     break_sending(peers, copies)
-    run = Trial.simulate(1, f"{LARGE_WRITES}\nat 9s: end").run
+    run = Trial.simulate(1, f"{LARGE_WRITES}\nat 9s: end\nexpect progress").run
     assert [each.description for each in run.violations if "recover" not in each.description] == violations
 
 
+@pytest.mark.parametrize(
+    ("statements", "flags", "exit_code", "message"),
+    [
+        ("", "-seed=1", 0, "Warning: the same data was sent many times"),
+        ("expect progress", "-seed=1", 1, "\nthe same data was sent many times"),
+        ("expect progress", "", 1, "works only in a simulation"),
+        ("expect progress\nelection = 2s", "-seed=1", 1, "requires the default rules, timeouts and clocks"),
+    ],
+)
+def test_a_lack_of_progress_fails_a_file_only_on_request(
+    break_sending, tmp_path, capsys, statements, flags, exit_code, message
+):
+    break_sending("n3", 3)
+    path = tmp_path / "experiment.txt"
+    path.write_text(f"{LARGE_WRITES}\nat 3s: end\n{statements}")
+    assert main(["lab", *flags.split(), str(path)]) == exit_code
+    assert message in "".join(capsys.readouterr())
+
+
+def test_the_search_expects_progress():
+    assert "expect progress" in search_command.random_experiment(1)
+
+
 def test_no_progress_is_expected_without_a_quorum():
-    assert Trial.simulate(1, "at 1s: kill followers\nat 20s: end").run.violations == []
+    assert Trial.simulate(1, "at 1s: kill followers\nat 20s: end\nexpect progress").run.violations == []
 
 
 def test_a_failure_is_shrunk_to_a_file_that_repeats_it(break_sending, monkeypatch, tmp_path, capsys):
     break_sending("n3", 3)
     experiments = {1: "at 1s: end", 2: f"rtt = 3ms\n{LARGE_WRITES}\nat 2s for 100ms: pause n2\nat 3s: end"}
-    monkeypatch.setattr(search_command, "random_experiment", experiments.get)
+    monkeypatch.setattr(search_command, "random_experiment", lambda seed: f"{experiments[seed]}\nexpect progress")
     path = tmp_path / "found.txt"
     assert main(["lab", "-search", str(path)]) == 1
-    assert path.read_text().splitlines() == ["# Run this experiment with -seed=2", LARGE_WRITES]
+    assert path.read_text().splitlines() == ["# Run this experiment with -seed=2", LARGE_WRITES, "expect progress"]
     found = capsys.readouterr()
     assert "experiment 2 of 100" in found.err
     assert re.search(r"sent many times: [\d.]+ KB sent to n3, [\d.]+ KB needed", found.out)

@@ -59,7 +59,7 @@ STORIES = {
 
 @pytest.mark.parametrize("story", STORIES)
 def test_slow_link(story):
-    run = simulate_run(parse_experiment(f"writers = 1 every 500ms\n{STORIES[story]}"), 1)
+    run = simulate_run(parse_experiment(f"writers = 1 every 500ms\nexpect progress\n{STORIES[story]}"), 1)
     assert not failures(run), "\n".join(describe_run(run))
     assert all(each.sent <= 1.2 * each.needed + 4096 for each in traffic(run)), traffic(run)
     final = {state.node: state for state in run.states}.values()
