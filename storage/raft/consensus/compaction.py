@@ -11,7 +11,7 @@ from math import inf
 from ..log.raft_log import RaftLog
 from ..state_machine.base import StateMachine
 from .election import Election
-from .install_snapshot import MAX_RETAINED_LOG_BYTES, SnapshotReceiver, SnapshotSender
+from .install_snapshot import MAX_RETAINED_LOG_BYTES, MAX_STALL_SECONDS, SnapshotReceiver, SnapshotSender
 from .outputs import DiskTasks
 from .progress import FollowerState
 from .replication import Replication
@@ -132,8 +132,9 @@ class Compaction:
         for progress in self._replication.progress.values():
             index = progress.match_index or progress.next_index - 1
             # After a long transfer, the smaller bound would force another snapshot, and so on for ever.
-            is_catching_up = progress.state is FollowerState.REPLICATE and log.size_bytes <= MAX_RETAINED_LOG_BYTES
-            if index >= bound or is_catching_up:
+            is_stalled = self._clock() > progress.advanced_at + MAX_STALL_SECONDS
+            is_catching_up = progress.state is FollowerState.REPLICATE and not is_stalled
+            if index >= bound or (is_catching_up and log.size_bytes <= MAX_RETAINED_LOG_BYTES):
                 first_index = min(first_index, index - 1)  # a probe overlaps by one entry
         return first_index
 

@@ -42,6 +42,8 @@ _COPY_RETRY_INTERVAL_SECONDS = 15.0
 MAX_RETAINED_LOG_BYTES = 128 << 20
 """Compaction keeps the entries that a follower needs during a transfer, or while it catches up, until the log reaches
 this size. Beyond it, the follower will need another snapshot."""
+MAX_STALL_SECONDS = 60.0
+"""A follower that stores nothing for this long is not catching up. Its hung disk must not fill that of the leader."""
 
 
 @record_class(slots=True)
@@ -51,6 +53,7 @@ class _OutgoingSnapshot:
     source: SnapshotSource
     term: int
     transfer_id: int
+    retains_log_until: float  # infinite once the follower has stored a chunk, because installing can take minutes
     offset: int = 0  # of the chunk that the follower needs next
     sent_at: float = 0.0
     retry_at: float = inf
@@ -175,7 +178,9 @@ class SnapshotSender:
             self._close_source(source)
             return
         self._last_transfer_id += 1
-        transfer = self._transfers[peer] = _OutgoingSnapshot(source, self._election.term, self._last_transfer_id)
+        transfer = self._transfers[peer] = _OutgoingSnapshot(
+            source, self._election.term, self._last_transfer_id, self._clock() + MAX_STALL_SECONDS
+        )
         self._send_chunk(peer, transfer)
 
     def _send_chunk(self, peer: str, transfer: _OutgoingSnapshot) -> None:
@@ -205,7 +210,7 @@ class SnapshotSender:
         if response.next_offset == transfer.offset:
             return  # a duplicate: that chunk is on its way, and a second copy would double all later ones too
         if response.next_offset < transfer.source.size_bytes:
-            transfer.offset = response.next_offset
+            transfer.offset, transfer.retains_log_until = response.next_offset, inf
             self._send_chunk(peer, transfer)
             return
         self._replication.on_snapshot_sent(peer, transfer.source.index)
@@ -214,9 +219,10 @@ class SnapshotSender:
 
     def first_needed_index(self) -> int:
         """Return the first entry that compaction must keep, so that followers can continue after their snapshots."""
-        if not self._transfers or self._log.size_bytes > MAX_RETAINED_LOG_BYTES:
+        transfers = [transfer for transfer in self._transfers.values() if self._clock() < transfer.retains_log_until]
+        if not transfers or self._log.size_bytes > MAX_RETAINED_LOG_BYTES:
             return self._log.last_index
-        return min(transfer.source.index for transfer in self._transfers.values())
+        return min(transfer.source.index for transfer in transfers)
 
     def end_transfer(self, peer: str) -> None:
         """End the transfer to ``peer``, if there is one, and release its snapshot."""

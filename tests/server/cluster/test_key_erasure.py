@@ -68,6 +68,18 @@ async def test_every_node_of_a_busy_cluster_erases_the_old_key(tmp_path):
             assert await node.cluster.read("counter") == last
 
 
+async def test_the_log_that_is_kept_for_an_offline_node_does_not_preserve_the_old_key(tmp_path):
+    async with cluster(tmp_path, "a", "b", "c") as ((leader, _, offline), key):
+        engine, old_root = leader.cluster.engine, await leader.store.get(STORED_ROOT)
+        await offline.cluster.engine._transport.close()
+        last_index = engine.status.last_index
+        for _ in range(6):
+            await leader.cluster.write({"large": bytes(700_000)})
+        await (await prepare_rekey(leader, key))[1]()
+        await assert_erased(leader, old_root)
+        assert engine.status.first_index <= last_index
+
+
 async def test_a_rekey_survives_a_kill_at_each_step(tmp_path, monkeypatch):
     """A copy of the directory is what a process that is killed at that moment leaves behind."""
     copies = []

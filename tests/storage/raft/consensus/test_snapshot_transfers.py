@@ -254,3 +254,23 @@ def test_a_damaged_follower_replays_its_log_after_an_older_snapshot():
         node.advance_time(0)
     assert node.state_machine.rows == {"key": b"value", "k10": b"2", "k11": b"2"}
     assert not node.raft.damage.state_damaged
+
+
+@pytest.mark.parametrize("has_stored_chunk", [False, True])
+def test_a_long_log_is_not_kept_for_a_follower_that_stores_nothing(leader, has_stored_chunk):
+    leader.replicate("bc")
+    leader.propose(5 << 20)  # fills the window
+    leader.replicate()
+    leader.write(20)
+    assert leader.raft.log.first_index == 1
+    leader.wait(61)
+    leader.write(20)
+    assert leader.raft.log.first_index > 30
+    leader.wait(0.2)
+    [first] = leader.chunks() + leader.chunks()
+    if has_stored_chunk:  # it may take minutes to install a large snapshot
+        leader.acknowledge(first)
+        leader.chunks()
+    leader.wait(61)
+    leader.write(20)
+    assert (leader.raft.log.first_index <= first.last_included_index) is has_stored_chunk
