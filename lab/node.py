@@ -32,6 +32,8 @@ class Node:
     async def add(self, node: str, address: str) -> None:
         """Add a node as a member, and promote it to voter once it has caught up."""
         await self._engine.add(Server(node, address))
+        while any(peer.id == node and not peer.caught_up for peer in self._engine.status.peers):
+            await asyncio.sleep(0.01)
         while True:
             try:
                 return await self._engine.promote(node)
