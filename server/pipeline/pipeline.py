@@ -34,6 +34,7 @@ from ...framework.errors import (
     Unavailable,
     UnsupportedOperation,
     UnsupportedPath,
+    forget_traceback,
 )
 from ...framework.messages import Advice
 from ...framework.metrics import Timing
@@ -132,8 +133,10 @@ class Pipeline:
             raise InvalidRequest(problem)
 
         if self._audit.devices and not self._is_public_status(request):
-            with contextlib.suppress(CaveauError):
+            try:
                 await self._audit.record(reject, self._namespaces.root, request)
+            except CaveauError as error:
+                forget_traceback(error)
 
     async def _handle_unaudited(self, request: LogicalRequest) -> Response:
         """Handle a request without auditing it, unless it enables the first audit device: that logs its response."""
