@@ -198,8 +198,12 @@ def test_a_standby_redirects_if_it_cannot_forward(servers, postgresql, config):
 def test_a_cluster_certificate_that_cannot_be_renewed_is_reported(servers, tmp_path):
     (scratch := tmp_path / "scratch").mkdir()
     servers.environ["TMPDIR"] = str(scratch)
-    server = servers.add()
-    scratch.rename(tmp_path / "away")  # a new certificate needs a temporary file
+    without_memfd = (
+        "import os, runpy, sys; vars(os).pop('memfd_create', 0); del sys.argv[1:4]; "
+        "runpy.run_module('caveau', run_name='__main__')"
+    )
+    server = servers.add(wrapper=(sys.executable, "-c", without_memfd))
+    scratch.rename(tmp_path / "away")  # a new certificate then needs a temporary file
     servers.call(server, "POST", "sys/rotate/root")
     servers.wait_for_problems(server, "maintenance")
     scratch.mkdir()
