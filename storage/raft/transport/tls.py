@@ -127,6 +127,7 @@ class PeerConnection(asyncio.Protocol):
 
     def connection_lost(self, error: Exception | None) -> None:
         """Unregister the connection, and resolve ``lost``. Idempotent."""
+        self._transport = None
         if self.peer:
             self._owner.unregister(self)
         if not self.lost.done():
@@ -146,8 +147,11 @@ class PeerConnection(asyncio.Protocol):
     def close(self) -> None:
         """Abort the connection, and discard buffered data."""
         self._buffer.clear()
-        if self._transport is not None:
-            self._transport.abort()
+        # In Python 3.11, aborting a transport that is already closed can raise. That error would replace the
+        # cancellation of ``_dial``, which would then never end.
+        transport, self._transport = self._transport, None
+        if transport is not None:
+            transport.abort()
 
 
 class TlsTransport:
@@ -264,7 +268,7 @@ class TlsTransport:
         """Reconnect to ``peer`` with exponential backoff whenever a connection is missing, until cancelled."""
         attempt = 1
         logged_rejection = ""
-        while True:
+        while self.started:
             connections = self._connections.get(peer, ())
             if connections:
                 lost = connections[-1].lost

@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from caveau.storage.raft.interface import Server
@@ -250,3 +251,17 @@ async def test_a_connection_that_completes_at_the_timeout_is_treated_as_closed(
     node.transport.set_peers([Server("b", other.address)])
     await eventually(lambda: node.receiver.changes == [True, False, True], 60)
     await other.transport.close()
+
+
+async def test_a_transport_closes_at_the_moment_that_its_handshake_ends(tmp_path):
+    authority, port = await asyncio.to_thread(CertificateAuthority, tmp_path), free_port()
+    dialer = TlsTransport(*await asyncio.to_thread(authority.contexts, "a"))
+    listener = TlsTransport(*await asyncio.to_thread(authority.contexts, "b"), ("127.0.0.1", port))
+    connected = asyncio.Event()
+    await listener.start(Mock())
+    await dialer.start(Mock(on_connection_change=lambda *_: connected.set()))
+    dialer.set_peers([Server("b", f"127.0.0.1:{port}")])
+    await connected.wait()  # This resumes before the task that has dialed.
+    await dialer.close()
+    await listener.close()
+    assert not dialer.can_send("b")
