@@ -17,7 +17,6 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
 from . import response_memory
-from .busy_poll import BusyPoll
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
 from .outbox import Outbox
@@ -52,7 +51,7 @@ class Connection(RequestReceiver):
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
-        super().__init__(server.loop, server.head_cache, server.busy_poll, behind_proxy)
+        super().__init__(server.loop, server.head_cache, behind_proxy)
         self.outbox = server.outbox
         self._server = server
         self._task: asyncio.Task[None] | None = None
@@ -268,8 +267,7 @@ class Server:
         self.limit = limit
         self.connections: set[Connection] = set()
         self.head_cache = HeadCache()
-        self.busy_poll = BusyPoll(self.loop)
-        self.outbox = Outbox(self.loop, self.busy_poll)
+        self.outbox = Outbox(self.loop)
         self.on_lost: Callable[[], None] = lambda: None
         self.closing = False
         self._sweeper: asyncio.TimerHandle | None = None

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 
-from .busy_poll import BusyPoll
-
 
 class Outbox:
     """Collects the small responses of one event loop iteration, and sends them together at its end.
@@ -14,9 +12,8 @@ class Outbox:
     the previous response.
     """
 
-    def __init__(self, loop: asyncio.AbstractEventLoop, busy_poll: BusyPoll) -> None:
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
         self._loop = loop
-        self._busy_poll = busy_poll
         self._pending: list[tuple[asyncio.Transport, bytes]] = []
 
     def enqueue(self, transport: asyncio.Transport, data: bytes) -> None:
@@ -31,10 +28,8 @@ class Outbox:
         return bool(self._pending)
 
     def flush(self) -> None:
-        """Write all queued responses. If there is only one, busy polling may start for its client's next request."""
+        """Write all queued responses."""
         pending, self._pending = self._pending, []
         for transport, data in pending:
             if not transport.is_closing():
                 transport.write(data)
-        if len(pending) == 1:
-            self._busy_poll.on_response()

@@ -14,7 +14,6 @@ from .parsing import BadHttp, RequestParser
 from .request_body import NO_BODY, RequestBody
 
 if TYPE_CHECKING:
-    from .busy_poll import BusyPoll
     from .head_cache import HeadCache
 
 _LINGER_SECONDS = 10.0
@@ -30,20 +29,15 @@ class RequestReceiver(ClientSocket):
     """
 
     __slots__ = (
-        "_arriving_since", "_body", "_busy_poll", "_discarding", "_head_cache", "_parser", "_switched_to", "_unread",
+        "_arriving_since", "_body", "_discarding", "_head_cache", "_parser", "_switched_to", "_unread",
         "_waiter", "is_handling", "next_request",
     )  # fmt: skip
 
     def __init__(
-        self,
-        loop: asyncio.AbstractEventLoop,
-        head_cache: HeadCache,
-        busy_poll: BusyPoll,
-        behind_proxy: tuple[str, int] | None,
+        self, loop: asyncio.AbstractEventLoop, head_cache: HeadCache, behind_proxy: tuple[str, int] | None
     ) -> None:
         super().__init__(loop, behind_proxy)
         self._head_cache = head_cache
-        self._busy_poll = busy_poll
         self.is_handling = False
         self.next_request: HttpRequest | BadHttp | None = None
         self._parser = RequestParser()
@@ -73,7 +67,6 @@ class RequestReceiver(ClientSocket):
         """Turn incoming bytes into a request, from the head cache if possible, or pass them to the upgraded protocol.
         Malformed HTTP is rejected.
         """
-        self._busy_poll.on_request()
         if self.idle and (cached_request := self._head_cache.lookup(data, cast("RequestConnection", self))) is not None:
             self._arriving_since = 0.0
             self.set_next_request(cached_request)
