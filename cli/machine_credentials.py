@@ -16,7 +16,6 @@ from . import transport
 from .client import APIError, Client
 from .client_settings import DEFAULT_TIMEOUT_SECONDS, Settings
 from .errors import CommandError
-from .private_files import write_private_file
 from .transport import Headers, Response, TransportError
 
 DIRECTORY_VARIABLE = "CAVEAU_MACHINES_DIR"
@@ -152,8 +151,10 @@ def load_credential(name: str) -> MachineCredential:
 
 def store_credential(credential: MachineCredential) -> None:
     """Replace the credential in its existing directory. Raises OSError."""
+    from ..framework.host.files import write_private  # imported lazily, because few commands need that package
+
     fields = credential._asdict() | {"headers": dict(credential.headers)}
-    write_private_file(os.path.join(credential.directory, _FILE_NAME), json.dumps(fields, indent=2).encode())
+    write_private(os.path.join(credential.directory, _FILE_NAME), json.dumps(fields, indent=2).encode())
 
 
 def require_private(directory: str) -> None:

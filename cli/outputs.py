@@ -80,6 +80,8 @@ def _create_temporary(destination: str | int, path: str) -> IO[bytes]:
 
 def _try_replace(destination: str | int, temporary: IO[bytes]) -> bool:
     """Rename ``temporary`` over ``destination``, keeping its mode and owner. Return False if it must be copied."""
+    from ..framework.host.files import replace_durably
+
     if isinstance(destination, int) or os.path.dirname(temporary.name) != os.path.dirname(destination):
         return False
     try:
@@ -90,7 +92,7 @@ def _try_replace(destination: str | int, temporary: IO[bytes]) -> bool:
             if sys.platform != "win32":
                 os.fchown(temporary.fileno(), existing.st_uid, existing.st_gid)
                 os.fchmod(temporary.fileno(), stat.S_IMODE(existing.st_mode))
-        os.replace(temporary.name, destination)
+        replace_durably(temporary.name, destination)
     except OSError as error:
         # The file belongs to another user, or is a mount point (as in containers), or Windows cannot rename an open
         # file.

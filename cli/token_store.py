@@ -11,7 +11,6 @@ import re
 
 from . import environment
 from .files import decode_text
-from .private_files import write_private_file
 
 _HELPER_SETTING = re.compile(r'^\s*token_helper\s*=\s*"([^"]+)"', re.MULTILINE)
 
@@ -42,12 +41,14 @@ def stored_token() -> str:
 
 def store(token: str) -> None:
     """Store ``token``. The file is replaced atomically, and only its owner can read it."""
+    from ..framework.host.files import write_private  # imported lazily, because few commands need that package
+
     if helper := _helper_path():
         _run_helper(helper, "store", token)
         return
     path = token_path()
     try:
-        write_private_file(path, token.encode())
+        write_private(path, token.encode())
     except OSError as e:
         raise TokenStoreError(f"cannot write the token file {path}: {e.strerror}") from e
 

@@ -44,7 +44,6 @@ class OfflineCopies:
         sealed = nonce + self._cipher(path).encrypt(nonce, plaintext, None)
         self._directory.mkdir(mode=0o700, exist_ok=True)
         write_private(file, self._check_value(path, sealed, plaintext) + sealed)
-        sync_path(self._directory)
         sync_path(self._directory.parent)
 
     def load(self, path: str) -> tuple[dict[str, Any], float]:

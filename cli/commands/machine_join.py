@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from ipaddress import ip_address
 
+from ...framework.host.files import write_private
 from .. import transport
 from ..client import APIError, ClientError
 from ..command import Command
@@ -26,7 +27,6 @@ from ..machine_credentials import (
     store_credential,
 )
 from ..pinned_ca import fetch_pinned_ca
-from ..private_files import write_private_file
 from ..reverse_proxy import proxy_headers
 from ..transport import TransportError
 
@@ -104,7 +104,7 @@ def _writable_directory(directory: str) -> Iterator[None]:
     try:
         require_private(directory)
         probe = os.path.join(directory, f"probe.{os.getpid()}")
-        write_private_file(probe, b"\n")
+        write_private(probe, b"\n")
         os.unlink(probe)
         yield
     finally:

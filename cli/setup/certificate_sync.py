@@ -6,6 +6,7 @@ import json
 import os
 from pathlib import Path
 
+from ...framework.host.files import write_private
 from ...framework.host.paths import exists
 from ..errors import CommandError
 from . import configuration
@@ -74,7 +75,7 @@ def install_units(site: Site) -> None:
         (".path", _PATH.format(watches="".join(f"PathChanged={directory}\n" for directory in directories))),
         (".timer", _TIMER),
     ):
-        _UNIT.with_suffix(suffix).write_text(_HEADER + text)
+        write_private(_UNIT.with_suffix(suffix), (_HEADER + text).encode(), 0o644)
     run_tool("systemctl", "daemon-reload")
     run_tool("systemctl", "enable", "--quiet", *_TRIGGERS)
     run_tool("systemctl", "restart", *_TRIGGERS)

@@ -371,7 +371,7 @@ def _start(
         finally:
             service.finish()
     if site.system:
-        report.PROFILE_PATH.write_text(f"{report.shell_exports(site, local_server)}\n")
+        write_private(report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode(), 0o644)
     if change or snapshot:
         print(report.address_steps(site, local_server, runner, tasks))
     else:

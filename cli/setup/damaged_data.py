@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 from ...framework.errors import CaveauError, StorageDamaged, StoreInUse
-from ...framework.host.files import sync_path
+from ...framework.host.files import replace_durably
 from ..errors import CommandError
 from .service import Service
 from .site import Site
@@ -89,6 +89,5 @@ def _dry_run_finds_damage(site: Site, key: str) -> bool:
 def move_aside(site: Site) -> Path:
     """Rename the data directory, and return its new path. Raises OSError."""
     saved = site.data.with_name(time.strftime(f"{site.data.name}.damaged-%Y%m%dT%H%M%SZ", time.gmtime()))
-    site.data.rename(saved)
-    sync_path(saved.parent)
+    replace_durably(site.data, saved)
     return saved

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from ... import __version__
+from ...framework.host.files import replace_durably
 from ...framework.host.install_command import record_origin
 from ...framework.host.paths import exists, is_directory, is_file
 from ..errors import CommandError
@@ -58,7 +59,7 @@ def install() -> bool:
     new_link = LINK_PATH.with_name(".caveau.new")
     new_link.unlink(missing_ok=True)
     new_link.symlink_to(target)
-    new_link.replace(LINK_PATH)
+    replace_durably(new_link, LINK_PATH)
     return True
 
 
@@ -144,7 +145,8 @@ def _copy_installation() -> Path:
         launcher = staging / "bin" / "caveau"
         launcher.write_text(_LAUNCHER_SCRIPT.format(python=destination / "bin" / "python"))
         launcher.chmod(0o755)
-        staging.rename(destination)
+        os.sync()  # much faster than syncing thousands of files one by one
+        replace_durably(staging, destination)
     return destination / "bin" / "caveau"
 
 

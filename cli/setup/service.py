@@ -17,6 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
+from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_directory
 from ..errors import CommandError
 from .installation import LINK_PATH
@@ -94,17 +95,17 @@ class SystemdService:
         """
         self._unit_directory.mkdir(parents=True, exist_ok=True)
         if self._site.system:
-            self._unit.write_text(_SYSTEM_UNIT_PATH.read_text())
+            write_private(self._unit, _SYSTEM_UNIT_PATH.read_bytes(), 0o644)
             if not any(Path("/sys/class/rtc").glob("*")) or _is_raspberry_pi():
                 for file, text in (
                     (self._time_sync_drop_in, _TIME_SYNC_DROP_IN),
                     (self._timeout_drop_in, _TIME_SYNC_TIMEOUT_DROP_IN),
                 ):
                     file.parent.mkdir(exist_ok=True)
-                    file.write_text(text)
+                    write_private(file, text.encode(), 0o644)
         else:
             command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
-            self._unit.write_text(_USER_UNIT.format(command=command))
+            write_private(self._unit, _USER_UNIT.format(command=command).encode(), 0o644)
             if not exists(self._linger_file):  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
                     run_tool("loginctl", "enable-linger", self._linger_file.name)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
-from ...framework.host.files import sync_path
+from ...framework.host.files import replace_durably
 from ...framework.host.paths import exists, list_directory
 from ..errors import CommandError
 from . import configuration, daily_snapshot
@@ -97,7 +97,7 @@ class NewData(NamedTuple):
     def install(self, site: Site) -> None:
         """Rename the directory to its destination, which must be empty or missing. Raises OSError."""
         try:
-            self.path.replace(self.destination)
+            replace_durably(self.path, self.destination)
         except OSError as error:
             # A mount point cannot be replaced, and neither can a directory whose parent is not writable.
             if error.errno not in (errno.EBUSY, errno.EXDEV, errno.EACCES):
@@ -105,8 +105,6 @@ class NewData(NamedTuple):
             shutil.copytree(self.path, self.destination, dirs_exist_ok=True)
             _give_to_service(site, self.destination)
             os.sync()
-        else:
-            sync_path(self.destination.parent)
 
 
 def find_storage(site: Site) -> StorageConfig:

@@ -1,4 +1,4 @@
-"""File helpers: atomic private writes, decoding of hand-edited files, and syncing to disk."""
+"""File helpers: durable replacement, decoding of hand-edited files, and syncing to disk."""
 
 from __future__ import annotations
 
@@ -19,6 +19,8 @@ if sys.platform == "darwin":
 
 UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG)
 """The errors for a block that the disk cannot read. ext4 and XFS return the second one for a wrong checksum."""
+_CANNOT_SYNC_ERRNOS = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.EINVAL, errno.ENOTSUP, errno.EBADF)
+"""Not failures of the disk: the path is write-only, its reader has already removed it, or the system cannot sync it."""
 
 
 def decode_file_text(raw: bytes) -> str:
@@ -30,10 +32,10 @@ def decode_file_text(raw: bytes) -> str:
 
 
 def write_private(
-    path: Path, content: bytes | Iterator[bytes], mode: int = 0o600, user: int = -1, group: int = -1
+    path: Path | str, content: bytes | Iterator[bytes], mode: int = 0o600, user: int = -1, group: int = -1
 ) -> None:
-    """Write a file atomically. By default, only this process's user can read it. Raises OSError on failure."""
-    temp_path = path.with_name(f"{path.name}.{get_native_id()}.new")  # no other thread has this id
+    """Write a file atomically and durably. By default, only this process's user can read it. Raises OSError."""
+    temp_path = Path(f"{path}.{get_native_id()}.new")  # no other thread has this id
     try:
         temp_path.unlink(missing_ok=True)  # left by a killed process; IDs often repeat in containers
         handle = os.open(temp_path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -46,11 +48,24 @@ def write_private(
                 if mode != 0o600:
                     os.fchmod(file.fileno(), mode)
             sync(file.fileno())
-        temp_path.replace(path)
+        replace_durably(temp_path, path)
     except BaseException:
         with contextlib.suppress(OSError):
             temp_path.unlink()
         raise
+
+
+def replace_durably(source: Path | str, destination: Path | str) -> None:
+    """Rename a file or directory whose content is already synced, so that it survives a power cut. Raises OSError."""
+    Path(source).replace(destination)
+    # FAT keeps a file's size and location in its directory entry. Linux creates the new entry empty, and fills it in
+    # only when the file itself is synced again.
+    for path in (Path(destination), Path(destination).parent):
+        try:
+            sync_path(path)
+        except OSError as error:
+            if error.errno not in _CANNOT_SYNC_ERRNOS:
+                raise
 
 
 def unwritable_reason(file: Path, *, creates_directories: bool = False) -> str:

@@ -11,7 +11,7 @@ from pathlib import Path
 import orjson
 
 from ...framework.clock import rfc3339, system_time
-from ...framework.host.files import sync_path, write_private
+from ...framework.host.files import write_private
 from ...framework.records import record_class
 from .location import Location
 
@@ -51,4 +51,3 @@ class Alarm:
     def save(self, file: Path) -> None:
         """Write the alarm durably. Raises OSError."""
         write_private(file, orjson.dumps(asdict(self)))
-        sync_path(file.parent)

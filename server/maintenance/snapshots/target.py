@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
-from ....framework.host.files import describe_os_error, sync_path
+from ....framework.host.files import describe_os_error, replace_durably
 from ....framework.host.paths import list_directory
 from ....framework.records import record_class
 
@@ -76,7 +76,7 @@ class LocalDirectory:
         size = file.stat().st_size
         if self.max_bytes:
             prefix, used_bytes = name.rpartition("-")[0], 0
-            with contextlib.suppress(PermissionError):  # store the snapshot anyway; sync_path reports the error
+            with contextlib.suppress(PermissionError):  # store the snapshot anyway; pruning reports the error
                 used_bytes = sum(
                     existing.stat().st_size
                     for existing in list_directory(self.path, "*.snap")
@@ -94,11 +94,10 @@ class LocalDirectory:
                 copy.expect(size)
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
-            partial.rename(self.path / name)
+            replace_durably(partial, self.path / name)
         finally:
             with contextlib.suppress(OSError):  # already renamed on success
                 partial.unlink()
-        sync_path(self.path)
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
         return await self._run_pruning_step(os.listdir, self.path)

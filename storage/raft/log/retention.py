@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ....framework.host.files import sync_path, write_private
+from ....framework.host.files import write_private
 from ....framework.host.paths import exists, list_directory
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
@@ -86,7 +86,6 @@ class Retention:
             (self._directory / BASE_FILE_NAME).unlink(missing_ok=True)
         else:
             write_private(self._directory / BASE_FILE_NAME, json.dumps(base).encode())
-            sync_path(self._directory)
         self.base, self._retained_bytes = base, 0
         for segment in list_directory(self._directory, f"*{RETAINED_SUFFIX}"):
             if base is None or int(segment.stem, 16) < base.segment:
