@@ -94,7 +94,6 @@ def test_the_build_context_has_exactly_the_needed_files():
         "pyproject.toml",
         "setup.py",
         "requirements-runtime.lock",
-        "README.md",
         "LICENSE",
         "docker/collect.sh",
         "docker/entrypoint.sh",
