@@ -111,6 +111,7 @@ nav:
       - CLI reference: []
       - API reference: []
       - configuration.md
+      - server-reference.md
       - compatibility.md
       - advisories.md
       - benchmarks.md
