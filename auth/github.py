@@ -225,7 +225,7 @@ class Github(ReadableConfig[Config]):
 
         Raises ServiceUnreachable for temporary failures, and LoginRefused for other error responses.
         """
-        headers = {"Accept": "application/vnd.github+json", "User-Agent": "caveau"}
+        headers = {"Accept": "application/vnd.github+json"}
         if token:
             headers["Authorization"] = f"Bearer {token}"
         try:

@@ -57,7 +57,7 @@ class Okta:
 
     def __init__(self, client: HttpClient, url: str, api_token: str) -> None:
         self._client, self._base = client, f"{url}/api/v1/"
-        self._headers = {"Accept": "application/json", "User-Agent": "caveau"}
+        self._headers = {"Accept": "application/json"}
         if api_token:
             self._headers["Authorization"] = f"SSWS {api_token}"
 

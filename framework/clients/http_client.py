@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from aiohttp import BaseConnector, ClientHandlerType, ClientRequest, ClientResponse, ClientSession
 
+USER_AGENT = "caveau"  # firewalls such as Cloudflare's block the default names of Python's libraries
 DEFAULT_TIMEOUT_SECONDS = 15.0
 DEFAULT_MAX_BODY_BYTES = 1 << 20
 _MIN_TIMEOUT_SECONDS = 0.01  # 0 means "no limit" to aiohttp, and "non-blocking" to a socket
@@ -169,7 +170,9 @@ class HttpClient(BaseHttpClient):
                     limit=0, limit_per_host=_MAX_CONNECTIONS_PER_HOST, ssl=tls, resolver=aiohttp.ThreadedResolver()
                 )
                 # The requests of one user must not carry the cookies of another.
-                self._session = aiohttp.ClientSession(connector=connector, cookie_jar=aiohttp.DummyCookieJar())
+                self._session = aiohttp.ClientSession(
+                    connector=connector, cookie_jar=aiohttp.DummyCookieJar(), headers={"User-Agent": USER_AGENT}
+                )
             proxy = supported_proxy(url) if self._proxies else ""
             if proxy and "@" not in proxy and proxy == proxy_for_url(url):  # not if it has lost its TLS
                 proxy = await asyncio.to_thread(_with_netrc_credentials, proxy)

@@ -32,7 +32,7 @@ from multidict import CIMultiDict
 
 from ..tls.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
-from .http_client import BaseHttpClient, Response, TransportError, describe_error
+from .http_client import USER_AGENT, BaseHttpClient, Response, TransportError, describe_error
 from .proxies import proxy_headers, supported_proxy
 
 
@@ -98,6 +98,7 @@ class StdlibHttpClient(BaseHttpClient):
             for name, value in proxy_headers(proxy).items():
                 request.add_header(name, value)
         opener = OpenerDirector()
+        opener.addheaders = [("User-Agent", USER_AGENT)]
         handlers: list[BaseHandler] = [_Handler(self._tls_for, self._server_name, canceller), UnknownHandler()]
         for handler in handlers:
             opener.add_handler(handler)

@@ -15,6 +15,7 @@ from typing import Any, Final, Self
 import orjson
 
 from ...framework.backoff import Backoff
+from ...framework.clients.http_client import USER_AGENT
 from ...framework.clients.proxies import proxy_headers, supported_proxy
 from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
@@ -68,6 +69,8 @@ class HttpDevice:
             except (OSError, ValueError):
                 raise InvalidRequest("tls_ca_file has no valid certificates") from None
         headers = {"Content-Type": "application/json" if body == "splunk" else "application/x-ndjson"} | headers
+        if "user-agent" not in map(str.lower, headers):
+            headers["User-Agent"] = USER_AGENT
         return cls(uri, headers, _BATCH_FORMATS[body], batch, seconds, context)
 
     def start_networking(self) -> None:

@@ -8,6 +8,7 @@ import threading
 
 import pytest
 from caveau.framework.clients.http_client import HttpClient
+from caveau.framework.clients.stdlib_http_client import StdlibHttpClient
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
 
@@ -85,3 +86,16 @@ async def test_a_429_is_retried(busy):
     assert (response.status, response.body) == (200, b'{"bodies": 3}')
     assert bodies == [b"x"] * 3
     await client.close()
+
+
+@pytest.mark.parametrize("client_class", [HttpClient, StdlibHttpClient])
+def test_the_user_agent_is_caveau_unless_the_request_has_its_own(client_class):
+    async def send(url, headers):
+        client = client_class()
+        response = await client.request("GET", url, headers=headers)
+        await client.close()
+        return response.body
+
+    with serve_json(lambda request, body: request.headers.get_all("User-Agent")) as address:
+        assert asyncio.run(send(f"http://{address}/", {})) == b'["caveau"]'
+        assert asyncio.run(send(f"http://{address}/", {"user-agent": "signed"})) == b'["signed"]'
