@@ -18,6 +18,9 @@ class ProblemKind(NamedTuple):
 
 _VERIFY = "Run `caveau operator verify` to see how to fix it."
 _RETRIED = "Fix the cause. The server retries automatically."
+_IF_READ_ONLY = (
+    "If the disk has become read-only, download a snapshot before any restart, because the server may not start again."
+)
 
 KINDS: Final[dict[str, ProblemKind]] = {
     # Each kind of storage/health.py is here with the prefix "storage_".
@@ -25,7 +28,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     "storage_file": ProblemKind("A storage file is damaged", _VERIFY, "storage_damaged", "storage.damaged_files"),
     "storage_writes": ProblemKind(
         "Writes are failing",
-        "Check that the disk has free space and is writable, or that the database is reachable.",
+        f"Check that the disk has free space, or that the database is reachable. {_IF_READ_ONLY}",
         "storage_writes_failing",
         "storage.writes_failing",
     ),
@@ -42,7 +45,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     # Other storage problems
     "storage_stopped": ProblemKind(
         "This node has stopped writing",
-        "Fix the cause. Restart the node if it does not resume.",
+        f"Fix the cause, such as a full disk. {_IF_READ_ONLY} Otherwise, restart the node if it does not resume.",
         "storage_writes_failing",
         "storage.writes_failing",
     ),
@@ -73,7 +76,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "seal's key, export your secrets now.",
     ),
     "seal_token": ProblemKind(
-        "A seal's token is not being renewed", "Check the transit server, or give the seal a new token."
+        "A seal's token is not being renewed", "Check the transit server, or restart with a new periodic token."
     ),
     "unseal": ProblemKind("The server cannot unseal itself", _RETRIED),
     "audit": ProblemKind(
@@ -97,6 +100,10 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "notification": ProblemKind(
         "A notification could not be delivered", "Check the URLs of the server's `notify` block, and their services."
+    ),
+    "notification_url": ProblemKind(
+        "A notification URL is unusable",
+        "Correct the `urls` of the server's `notify` block, or the file that they name, and restart the server.",
     ),
     "heartbeat": ProblemKind("The heartbeat cannot be sent", "Check `heartbeat_url`, its service and the network."),
     "maintenance": ProblemKind("Routine maintenance is failing", _RETRIED),

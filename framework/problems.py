@@ -23,6 +23,12 @@ _MAX_CAUSE_LENGTH: Final = 2000
 _LOG_REPEAT_SECONDS: Final = 300.0
 
 
+class AdvanceNotice(str):
+    """The cause of a problem that has not made anything fail yet. It does not stop the heartbeat."""
+
+    __slots__ = ()
+
+
 class Problem(NamedTuple):
     """``kind`` is a key of ``KINDS``, and ``subject`` names what is affected. ``since`` is a Unix time."""
 
@@ -32,6 +38,7 @@ class Problem(NamedTuple):
     advice: str
     since: float
     logged_at: float = 0.0
+    is_advance_notice: bool = False
 
 
 Subscriber = Callable[[Problem, bool], object]
@@ -74,6 +81,7 @@ class Problems:
         minutes, which keeps alerts on the log firing.
         """
         problems, now = self._by_kind.setdefault(kind, {}), self.now()
+        is_notice = isinstance(cause, AdvanceNotice)
         known, cause, advice = problems.get(subject), cause[:_MAX_CAUSE_LENGTH], advice or KINDS[kind].advice
         logged_at = now
         if known is not None and known.cause == cause and abs(now - known.logged_at) < _LOG_REPEAT_SECONDS:
@@ -81,9 +89,9 @@ class Problems:
         elif log:
             _log.log(logging.ERROR if severe or traceback else logging.WARNING, "%s", cause, exc_info=traceback)
         if known is not None:
-            problems[subject] = known._replace(cause=cause, advice=advice, logged_at=logged_at)
+            problems[subject] = Problem(kind, subject, cause, advice, known.since, logged_at, is_notice)
         elif len(problems) < MAX_PROBLEMS_PER_KIND:
-            problem = problems[subject] = Problem(kind, subject, cause, advice, now, logged_at)
+            problem = problems[subject] = Problem(kind, subject, cause, advice, now, logged_at, is_notice)
             self._notify(problem, True)
 
     def clear(self, kind: str, subject: str = "") -> None:

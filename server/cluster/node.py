@@ -231,7 +231,10 @@ class ClusterNode(Listener):
         return await self._fetch_from_leader(_TIME_FIELD, float)
 
     async def fetch_notified_problems(self) -> list[str]:
-        """Return the leader's ``notified_problems``, or none if it is unreachable."""
+        """Return the leader's ``notified_problems``, or none if it is unreachable or is this node."""
+        # A leader that has stopped writing acts as a standby, but is still the last leader that it knows.
+        if (leader := self.engine.leader) is not None and leader.id == self.node:
+            return []
         return await self._fetch_from_leader(_PROBLEMS_FIELD, list) or []
 
     async def _fetch_from_leader(self, field: str, convert: Callable[[Any], T]) -> T | None:

@@ -179,7 +179,7 @@ class NotifyConfig:
     """Apprise URLs, or `file://` and the path of a file with one URL on each line. Overridden by
     `CAVEAU_NOTIFY_URLS`."""
     heartbeat_url: str = directive(SECRET_URL, "", secret=True, example='"https://hc-ping.com/UUID"')
-    """URL that is requested every minute while there is no problem. Overridden by `CAVEAU_HEARTBEAT_URL`."""
+    """URL that is requested every minute while nothing is failing. Overridden by `CAVEAU_HEARTBEAT_URL`."""
     delay: float = directive(SECONDS, 300.0, example='"15m"')
     """How long a problem must last before it is reported, and be absent before its end is reported."""
     server_name: str = directive(TEXT, "", example='"the Raspberry Pi"')

@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from ...framework.clock import rfc3339
+from ...framework.problems import AdvanceNotice, Problems
 from ...storage.seals.group import SealGroup
 from ..telemetry.logs import logs
 
 if TYPE_CHECKING:
-    from ...framework.problems import Problems
     from ..audit import Broker
     from ..namespaces.namespaces import Namespaces
     from .components import Components
@@ -42,12 +42,12 @@ def expiry_notice(not_before: float, not_after: float, now: float, notice_second
 
 
 def _expiring_certificates(server: Components) -> dict[str, str]:
-    return {
-        listener.url: f"the certificate in {listener.config.tls_cert_file} {notice}"
-        for listener in server.listeners
-        if listener.validity
-        and (notice := expiry_notice(*listener.validity, server.clock.time(), _CERTIFICATE_NOTICE_SECONDS))
-    }
+    causes, now = {}, server.clock.time()
+    for listener in server.listeners:
+        if listener.validity and (notice := expiry_notice(*listener.validity, now, _CERTIFICATE_NOTICE_SECONDS)):
+            cause = f"the certificate in {listener.config.tls_cert_file} {notice}"
+            causes[listener.url] = AdvanceNotice(cause) if now < listener.validity[1] else cause
+    return causes
 
 
 def _disconnection(server: Components) -> dict[str, str]:

@@ -14,7 +14,7 @@ from ..table import sqlite_store_error
 from .consensus.election import LogDiverged
 from .consensus.raft import RemovedFromCluster
 from .group_commit import GroupCommit
-from .log.disk import is_disk_full
+from .log.disk import is_disk_full, is_read_only
 from .log.raft_log import RaftLog
 from .log.wal import SEGMENT_BYTES
 from .monitoring import EventDispatcher
@@ -26,6 +26,7 @@ _log = logging.getLogger("caveau.storage.raft.driver")
 
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
+_READ_ONLY_HINT = "Download a snapshot before any restart. The node resumes automatically once the disk is writable"
 _RECOVERING = "the files of this node are damaged. It resumes in a few seconds, and gets a good copy from its peers"
 _HEALING = "the files of this node are damaged, and it is trying to heal itself; try again"
 _MIN_HEALING_INTERVAL_SECONDS = 2.0
@@ -107,7 +108,8 @@ class Supervisor:
                     damage, reason = error, _RECOVERING  # the error's own advice is for a single node
                 elif isinstance(error, StorageDamaged) and self._may_heal_alone():
                     damage, reason = error, _HEALING
-                self._fail(f"{reason}. {_DISK_FULL_HINT}" if can_resume else reason)
+                hint = _READ_ONLY_HINT if is_read_only(error) else _DISK_FULL_HINT
+                self._fail(f"{reason}. {hint}" if can_resume else reason)
             except LogDiverged as error:
                 self._fail(str(error))
             except RemovedFromCluster as error:

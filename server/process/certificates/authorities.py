@@ -11,6 +11,7 @@ from ....framework.clock import Clock, rfc3339
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import CaveauError
+from ....framework.problems import AdvanceNotice
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...wiring.problems import expiry_notice
 
@@ -89,13 +90,15 @@ async def report_expiry(core: Core) -> None:
         if mount.entry.type != "pki" or (issuer := await _read_certificate(tenant, mount, "ca/pem")) is None:
             continue
         path = tenant.namespace.path + mount.point
-        if notice := expiry_notice(*_validity(issuer), now, _NOTICE_SECONDS):
-            expiring[path] = f"the default issuer of {path} {notice}, and with it all of its certificates"
+        not_before, not_after = _validity(issuer)
+        if notice := expiry_notice(not_before, not_after, now, _NOTICE_SECONDS):
+            cause = f"the default issuer of {path} {notice}, and with it all of its certificates"
+            expiring[path] = AdvanceNotice(cause) if now < not_after else cause
         for id_, earlier in (await _earlier_certificates(tenant, mount, issuer)).items():
             not_before, not_after = _validity(earlier)
             notice = expiry_notice(not_before, not_after, now, _NOTICE_SECONDS)
             if notice and now < not_after + _NOTICE_SECONDS:
-                superseded[f"{path}issuer/{id_}"] = (
+                superseded[f"{path}issuer/{id_}"] = AdvanceNotice(
                     f"the CA at {path} has been renewed, but devices may still have its earlier certificate, which "
                     f"{notice}. The new one is at /v1/{path}ca/pem"
                 )

@@ -24,6 +24,15 @@ class Outcome(NamedTuple):
 
 async def deliver(urls: Sequence[str], message: Message) -> Outcome:
     """Send a message to each Apprise URL, or to each one in a ``file://``."""
+    return await _run_sender({"urls": urls, **message._asdict()})
+
+
+async def check_urls(urls: Sequence[str]) -> str:
+    """Return why some of the URLs cannot be read or parsed, or "". No message is sent."""
+    return (await _run_sender({"urls": urls})).error
+
+
+async def _run_sender(request: dict[str, object]) -> Outcome:
     try:
         sender = await asyncio.create_subprocess_exec(
             sys.executable, "-P", "-m", f"{__package__}.sender",
@@ -34,7 +43,7 @@ async def deliver(urls: Sequence[str], message: Message) -> Outcome:
         return Outcome(False, f"the process that sends it could not be started: {error.strerror}")
     try:
         async with asyncio.timeout(_TIMEOUT_SECONDS):
-            output, _ = await sender.communicate(orjson.dumps({"urls": urls, **message._asdict()}))
+            output, _ = await sender.communicate(orjson.dumps(request))
         return Outcome(*orjson.loads(output.splitlines()[-1]))
     except TimeoutError:
         return Outcome(False, f"sending it took more than {_TIMEOUT_SECONDS:g} seconds")

@@ -16,7 +16,7 @@ SEALED: Final = "sealed"
 EXITED: Final = "exited"
 UNDELIVERED: Final = "notification"  # unlike the other two, it is in the list of problems
 
-_BLINDING: Final = SEALED, EXITED, "disconnected"
+_BLINDING: Final = SEALED, EXITED, "disconnected", "storage_stopped"
 """A server with one of these has stopped most of its work, so it cannot tell whether its other problems are over."""
 _ALWAYS_KNOWN: Final = SEALED, EXITED, UNDELIVERED
 _DAY_SECONDS: Final = 86400.0

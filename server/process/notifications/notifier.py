@@ -8,9 +8,10 @@ import logging
 from typing import TYPE_CHECKING
 
 from ....framework.clock import system_time
+from ....framework.problems import AdvanceNotice
 from ...cluster.ha_lock import HaLock
 from ...config import ServerConfig
-from .delivery import deliver
+from .delivery import check_urls, deliver
 from .history import EXITED, SEALED, UNDELIVERED, History
 from .history_file import HistoryFile, history_path
 from .message import compose
@@ -23,7 +24,10 @@ _log = logging.getLogger("caveau.server.notifications")
 _CHECK_SECONDS = 0.25, 15.0  # the shortest and longest interval, for a very short and for an ordinary delay
 _HEARTBEAT_INTERVAL_SECONDS = 60.0
 _HEARTBEAT_TIMEOUT_SECONDS = 10.0
+_UNKNOWN_CHECK_BODY = b"OK (not found)"  # healthchecks.io sends it with status 200
 _SAVE_TIMEOUT_SECONDS = 2.0
+_URL_CHECK_SECONDS = 300.0, 86400.0  # after a failed and a successful check, each of which starts a process
+_UNUSABLE_URL = "notification_url"
 
 
 class Notifier:
@@ -32,7 +36,7 @@ class Notifier:
         self._history = History()
         self._file: HistoryFile | None = None
         self._saving: asyncio.Task[None] | None = None
-        self._next_heartbeat = 0.0
+        self._next_heartbeat = self._next_url_check = 0.0
         if core.ha is not None:
             core.ha.notified_problems = lambda: list(self._history.episodes)
 
@@ -44,12 +48,13 @@ class Notifier:
                 await asyncio.sleep(min(max(self._config.delay / 4, shortest), longest))
                 with self._core.problems.job("maintenance", "notifications").attempt("failed to check for problems"):
                     await self.check()
+                    await self.check_urls()
         finally:
             self._file = None  # releases it for ``notify_of_exit``
 
     async def check(self) -> None:
         core = self._core
-        kinds = set(core.problems.counts())
+        kinds = set(core.problems.counts()) - {_UNUSABLE_URL}  # a message about it would fail, and stop the heartbeat
         if core.sealed and not (isinstance(core.role, HaLock) and core.role.is_standby):  # that standby must be sealed
             kinds.add(SEALED)
         if self._config.urls:
@@ -57,9 +62,25 @@ class Notifier:
         # The heartbeat of a standby would hide the problems of the active node, which also reports a dead standby.
         if core.role.is_standby:
             core.problems.clear("heartbeat")
-        elif self._config.heartbeat_url and kinds <= {"heartbeat"} and core.clock.monotonic() >= self._next_heartbeat:
+        elif self._config.heartbeat_url and core.clock.monotonic() >= self._next_heartbeat and self._is_healthy():
             self._next_heartbeat = core.clock.monotonic() + _HEARTBEAT_INTERVAL_SECONDS
             await self._send_heartbeat()
+
+    async def check_urls(self) -> None:
+        """Report URLs that cannot work, before a message needs them. Does nothing if they were checked recently."""
+        if not self._config.urls or (now := self._core.clock.monotonic()) < self._next_url_check:
+            return
+        error = await check_urls(self._config.urls)
+        after_failure, after_success = _URL_CHECK_SECONDS
+        self._next_url_check = now + (after_failure if error else after_success)
+        causes = {"": AdvanceNotice(f"notifications would fail: {error}")} if error else {}
+        self._core.problems.replace(_UNUSABLE_URL, causes)
+
+    def _is_healthy(self) -> bool:
+        """An advance notice can last for months, during which a stopped heartbeat could not reveal an outage."""
+        return not self._core.sealed and all(
+            problem.is_advance_notice or problem.kind == "heartbeat" for problem in self._core.problems.current()
+        )
 
     async def _notify(self, kinds: set[str]) -> None:
         core = self._core
@@ -102,6 +123,8 @@ class Notifier:
             )
         except TransportError as error:
             return job.fail(f"the heartbeat could not be sent: {error}")
+        if response.body.strip() == _UNKNOWN_CHECK_BODY:
+            return job.fail("the heartbeat URL names a check that does not exist")
         return job.clear() if response.status < 300 else job.fail(f"the heartbeat URL returned {response.status}")
 
 

@@ -1,15 +1,19 @@
-"""The process that runs Apprise. It reads a message as JSON on standard input, and prints an ``Outcome`` as JSON."""
+"""The process that runs Apprise. It reads a message as JSON on standard input, and prints an ``Outcome`` as JSON.
+
+Without a ``body``, it only checks the URLs.
+"""
 
 from __future__ import annotations
 
 import json
 import os
-import re
 import ssl
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from ....framework.host.files import decode_file_text
+from .failure import capture_failure
 
 _FILE_SCHEME = "file://"
 
@@ -22,18 +26,20 @@ def _read_urls(entry: str) -> list[str]:
     return [line for line in lines if line and not line.startswith("#")]
 
 
-def _send(url: str, title: str, body: str, type_: str) -> list[str]:
+def _send(url: str, message: Mapping[str, str]) -> list[str]:
     """Return an error, or "" for success, for each service in ``url``. Apprise accepts several in one string."""
-    from apprise import Apprise, AppriseAsset, LogCapture
+    if url.startswith(("/", "./")) and "://" not in url:
+        return [f"it is a path, so it must start with {_FILE_SCHEME}"]
+    from apprise import Apprise, AppriseAsset
 
     services = Apprise(asset=AppriseAsset(app_id="Caveau", app_desc="Caveau", image_url_mask="", image_url_logo=""))
     results = [] if services.add(url) else ["it is not a valid Apprise URL, such as ntfys://ntfy.sh/TOPIC"]
+    if "body" not in message:
+        return results
     for service in services:
-        with LogCapture() as log:  # type: ignore[no-untyped-call]
-            is_sent = Apprise(service).notify(body, title, type_, body_format="text")
-            status = re.search(r"\berror=(\d{3})\b", log.getvalue())  # the rest of the log quotes the URL
-        reason = f"returned status {status[1]}" if status else "could not be reached, or rejected the message"
-        results.append("" if is_sent else f"{service.service_name} {reason}")
+        with capture_failure() as failure:
+            is_sent = Apprise(service).notify(message["body"], message["title"], message["type"], body_format="text")
+        results.append("" if is_sent else f"{service.service_name} {failure.reason}")
     return results
 
 
@@ -52,7 +58,7 @@ def main() -> None:
             errors.append(f"a file of URLs cannot be read: {getattr(error, 'strerror', 'it is not UTF-8')}")
     for number, url in enumerate(urls, 1):
         try:
-            results = _send(url, message["title"], message["body"], message["type"])
+            results = _send(url, message)
         except ImportError:
             results = ["the package apprise is not installed"]
         except Exception as error:  # one broken service must not keep the message from the others

@@ -33,6 +33,13 @@ def is_disk_full(error: BaseException | None) -> bool:
     return False
 
 
+def is_read_only(error: BaseException | None) -> bool:
+    """Return whether an error, or its cause, means that the file system is read-only."""
+    while error is not None and not isinstance(error, OSError):
+        error = error.__cause__
+    return error is not None and error.errno == errno.EROFS
+
+
 class File(Protocol):
     """A file of fixed size. Everything written before the last ``sync`` is durable."""
 

@@ -99,7 +99,8 @@ async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_sp
         with suppress(OutcomeUnknown):  # the others may be quicker than the error
             await a.propose({"meanwhile": b"1"})
         await eventually(lambda: bool(a.status.failure))
-        assert "resumes automatically once there is free space" in a.status.failure
+        assert ("resumes automatically once there is free space" in a.status.failure) == (error == errno.ENOSPC)
+        assert ("Download a snapshot before any restart" in a.status.failure) == (error == errno.EROFS)
         assert three.listeners["a"].events[-1] == ("failed", a.status.failure)
         with pytest.raises(StoreError, match=os.strerror(error)):
             await a.propose({"refused": b"1"})

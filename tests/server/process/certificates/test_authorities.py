@@ -134,7 +134,10 @@ async def test_a_short_lived_ca_is_reported_instead_of_renewed(server, tmp_path)
         await report_expiry(server.core)
         await appears(server.core, "ca_expiry", "expires at")
         await appears(server.core, "certificate_expiry", "expires at")
+        assert [problem.is_advance_notice for problem in server.core.problems.current()] == [True, True]
         server.clock.advance(6 * DAY)
+        await report_expiry(server.core)
+        assert [problem.is_advance_notice for problem in server.core.problems.current()] == [False, False]
         await renewer.renew_if_due()
         await appears(server.core, "certificate_renewal", "has expired")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import errno
 import os
+import resource
 import secrets
 import shutil
 import subprocess
@@ -80,6 +81,18 @@ def test_the_disk_of_the_snapshots_is_full(home):
     filler.unlink()
     home.client.write(SCHEDULE)
     home.expect("no longer has this problem: backups are failing.")
+
+
+def test_a_single_server_cannot_write_to_any_file(home):
+    home.start()
+    until(lambda: home.client.sys.enable_secrets_engine("kv"), ignoring=hvac.exceptions.VaultDown)
+    # The process that sends the message inherits the limit.
+    before = resource.prlimit(home.run.process.pid, resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
+    with pytest.raises(hvac.exceptions.VaultError):
+        home.client.write("kv/a", value="1")
+    home.expect("has a problem: this node has stopped writing. Fix the cause, such as a full disk.")
+    resource.prlimit(home.run.process.pid, resource.RLIMIT_FSIZE, before)
+    home.expect("no longer has this problem: this node has stopped writing.")
 
 
 def test_a_page_is_damaged(home):

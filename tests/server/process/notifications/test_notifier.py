@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
+import ssl
 from dataclasses import replace
 
 import pytest
@@ -13,6 +14,7 @@ from aiohttp.test_utils import TestServer
 from caveau.cli.errors import CommandError
 from caveau.cli.setup.notifications import parse_pasted_url
 from caveau.framework.concurrency.tasks import cancel_and_wait
+from caveau.framework.problems import AdvanceNotice
 from caveau.server.config import ConfigError, StorageConfig, load
 from caveau.server.config.model import NotifyConfig
 from caveau.server.process.notifications import notifier
@@ -21,9 +23,11 @@ from caveau.server.process.notifications.history_file import HistoryFile, histor
 from caveau.server.process.notifications.message import Message
 from caveau.server.process.notifications.notifier import Notifier, notify_of_exit
 from caveau.storage.sqlite import SqliteStore
+from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.server.maintenance.snapshots.test_schedule import take_due_snapshots
 from caveau.tests.simulation.servers import three_servers
+from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import eventually
 
@@ -120,7 +124,7 @@ def test_bad_urls_are_described_without_quoting_them_and_stop_no_other(mailbox, 
     assert (outcome.is_delivered, mailbox.messages) == (True, ["body"])
     assert outcome.error.split("; ") == [
         "a file of URLs cannot be read: No such file or directory",
-        "URL 1: JSON could not be reached, or rejected the message",
+        "URL 1: JSON could not be reached: Connection refused",
         "URL 2: it is not a valid Apprise URL, such as ntfys://ntfy.sh/TOPIC",
     ]
 
@@ -155,6 +159,75 @@ async def test_a_healthy_month_sends_only_heartbeats(start, mailbox, tmp_path):
         assert len(beats) == 213
 
 
+@pytest.fixture
+async def monitor():
+    """A service like healthchecks.io, with the check ``/known``."""
+
+    async def receive(request):
+        server.beats += 1
+        return web.Response(text="OK" if request.path == "/known" else "OK (not found)")
+
+    application = web.Application()
+    application.router.add_get("/{name}", receive)
+    async with TestServer(application) as server:
+        server.beats = 0
+        yield server
+
+
+async def test_an_advance_notice_is_sent_but_only_a_failure_stops_the_heartbeat(start, mailbox, monitor):
+    server = await start(urls=(mailbox.url,), heartbeat_url=str(monitor.make_url("/known")))
+    server.core.problems.replace("ca_expiry", {"pki/": AdvanceNotice("it expires")})
+    await wait(server, 7)
+    assert (len(mailbox.messages), monitor.beats) == (1, 7)
+    server.core.problems.replace("ca_expiry", {"pki/": "it has expired"})
+    await wait(server, 2)
+    assert monitor.beats == 7
+
+
+async def test_a_heartbeat_for_an_unknown_check_is_a_problem(start, monitor):
+    server = await start(heartbeat_url=str(monitor.make_url("/misspelt")))
+    await wait(server, 1)
+    assert "a check that does not exist" in server.core.problems.job("heartbeat").problem.cause
+
+
+async def test_unusable_urls_are_a_problem_before_a_message_needs_them(start, mailbox, monitor, tmp_path):
+    file = tmp_path / "urls"
+    await asyncio.to_thread(file.write_text, f"{mailbox.url}\nnfty://127.0.0.1/{SECRET}\n/etc/{SECRET}")
+    server = await start(urls=(f"file://{file}",), heartbeat_url=str(monitor.make_url("/known")))
+    await server.notifier.check_urls()
+    (problem,) = (await server.call("read", "sys/problems")).data["problems"]
+    assert problem["cause"] == (
+        "notifications would fail: URL 2: it is not a valid Apprise URL, such as ntfys://ntfy.sh/TOPIC; "
+        "URL 3: it is a path, so it must start with file://"
+    )
+    await wait(server, 7)
+    await asyncio.to_thread(file.write_text, mailbox.url)
+    await server.notifier.check_urls()
+    assert (server.core.problems.counts(), mailbox.messages, monitor.beats) == ({}, [], 7)
+
+
+def test_a_failed_delivery_names_its_cause(mailbox, tmp_path):
+    def deny(request, body):
+        raise ErrorResponse(401, {"topic": SECRET})
+
+    certificate = CertificateAuthority(tmp_path).issue("server")
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    context.load_cert_chain(certificate.cert, certificate.key)
+    mailbox.is_full, path = True, f"{SECRET}?cto=60&rto=60"
+    with serve_json(deny) as plain, serve_json(deny, context) as tls, socket.create_server(("127.0.0.1", 0)) as silent:
+        causes = {
+            f"json://{plain}/{path}": "JSON returned status 401",
+            f"jsons://{tls}/{path}": "JSON has an untrusted TLS certificate: unable to get local issuer certificate",
+            f"jsons://127.0.0.1:{mailbox.port}/{path}": (
+                "JSON failed the TLS handshake: check that it uses TLS on this port"
+            ),
+            f"json://127.0.0.1:{silent.getsockname()[1]}/{SECRET}?rto=0.1": "JSON did not respond in time",
+            mailbox.url: "E-Mail returned SMTP status 452",
+        }
+        outcome = asyncio.run(deliver(list(causes), Message("title", "body", "info")))
+    assert outcome.error.split("; ") == [f"URL {number}: {cause}" for number, cause in enumerate(causes.values(), 1)]
+
+
 async def test_an_exit_is_reported_once_and_only_by_the_owner_of_the_data(start, mailbox, tmp_path):
     server = await start(urls=(mailbox.url,))
     config = server.core.config
@@ -181,6 +254,7 @@ async def test_a_problem_of_the_whole_cluster_is_reported_once(tmp_path, monkeyp
         return Outcome(True, "")
 
     monkeypatch.setattr(notifier, "deliver", record)
+    monkeypatch.setattr(notifier, "check_urls", lambda urls: asyncio.sleep(0, ""))
     monkeypatch.setenv("CAVEAU_NOTIFY_URLS", "json://unused")
     monkeypatch.setattr("caveau.tests.simulation.servers.load", lambda paths: _with_short_delay(load(paths)))
     async with three_servers(tmp_path) as servers:
