@@ -11,8 +11,10 @@ from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
 from ...framework.backoff import Backoff
+from ...framework.clock import rfc3339, system_time
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats import base64text
+from ...framework.problems import AdvanceNotice
 from ...framework.tls.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
@@ -24,6 +26,8 @@ _log = logging.getLogger(__name__)
 _RENEWAL_FRACTION = 2 / 3  # the token is renewed after this fraction of its TTL
 _MIN_RENEWAL_SECONDS, _MAX_RENEWAL_SECONDS = 5.0, 3600.0
 _RENEWAL_BACKOFF = Backoff(5.0, 30.0)
+_EXPIRY_NOTICE_SECONDS = 14 * 86400.0
+_TTL_ROUNDING_SECONDS = 2.0
 
 
 class TransitSeal:
@@ -133,27 +137,50 @@ class TransitSeal:
         return response
 
     async def _renew_token(self) -> None:
-        """Renew the token periodically for as long as it is renewable."""
-        failures = 0
+        """Renew the token periodically for as long as it is renewable, and give notice before it expires."""
+        failures, previous_ttl = 0, 0.0
         while True:
             try:
-                response = await asyncio.to_thread(self._server.request, "PUT", "auth/token/renew-self", {})
-                self.renewal_error = ""
-                auth = response.get("auth") or {}
-                if not auth.get("renewable") or not auth.get("lease_duration"):
-                    _log.info("the seal's token at %s does not expire or cannot be renewed", self._address)
-                    return
-                delay = min(max(auth["lease_duration"] * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS)
-                failures = 0
+                ttl, is_renewable = await asyncio.to_thread(self._renew_or_look_up)
             except Exception as error:  # an unexpected error must not stop future renewals
-                if isinstance(error, VaultApiError) and error.response_status == 400:
-                    self.renewal_error = ""
-                    return  # this token cannot be renewed, for example a root token
                 _log.warning("failed to renew the seal's token: %s", error)
                 self.renewal_error = str(error)
                 failures += 1
-                delay = _RENEWAL_BACKOFF.delay(failures)
-            await asyncio.sleep(delay)
+                await asyncio.sleep(_RENEWAL_BACKOFF.delay(failures))
+                continue
+            failures, self.renewal_error = 0, ""
+            if not is_renewable:
+                break
+            # A token cannot read its maximum TTL. Near that limit, renewals succeed, but grant less time than before.
+            if ttl < min(previous_ttl - _TTL_ROUNDING_SECONDS, _EXPIRY_NOTICE_SECONDS):
+                self._report_expiry(ttl, "has reached its maximum TTL")
+            previous_ttl = ttl
+            await asyncio.sleep(min(max(ttl * _RENEWAL_FRACTION, _MIN_RENEWAL_SECONDS), _MAX_RENEWAL_SECONDS))
+        if ttl:
+            await asyncio.sleep(max(ttl - _EXPIRY_NOTICE_SECONDS, 0))
+            self._report_expiry(min(ttl, _EXPIRY_NOTICE_SECONDS), "is not renewable")
+
+    def _renew_or_look_up(self) -> tuple[float, bool]:
+        """Return the token's TTL in seconds, or 0 if it is unlimited or unknown, and whether to renew it again."""
+        try:
+            auth = self._server.request("PUT", "auth/token/renew-self", {}).get("auth") or {}
+            ttl = float(auth.get("lease_duration") or 0)
+            return ttl, bool(ttl and auth.get("renewable"))
+        except VaultApiError as error:
+            if error.response_status != 400:  # which is the status for a root, batch or non-renewable token
+                raise
+        try:
+            return float(self._server.request("GET", "auth/token/lookup-self")["data"]["ttl"]), False
+        except (StoreError, LookupError, TypeError, ValueError) as error:  # the seal works without this permission
+            _log.info("the seal's token is not renewable, and its expiry time is unknown: %s", error)
+            return 0.0, False
+
+    def _report_expiry(self, ttl: float, reason: str) -> None:
+        self.renewal_error = AdvanceNotice(
+            f"the seal's token for {self._address} {reason}, and cannot unseal the server after "
+            f"{rfc3339(int(system_time() + ttl))}"
+        )
+        _log.warning("%s", self.renewal_error)
 
 
 def _key_version(wrapped: bytes) -> bytes:

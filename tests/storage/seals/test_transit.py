@@ -9,6 +9,7 @@ from collections.abc import Iterator
 import hvac
 import pytest
 from caveau.framework.errors import StoreError
+from caveau.framework.problems import AdvanceNotice
 from caveau.storage.seals import transit, vault_client
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server
 
@@ -72,6 +73,17 @@ async def test_an_endless_response_does_not_block_startup(monkeypatch) -> None:
         with pytest.raises(StoreError, match="cannot be reached: no complete response"):
             await asyncio.wait_for(transit_seal.unwrap(b"vault:v1:x"), 20)
         await asyncio.wait_for(disconnected.wait(), 20)
+
+
+@pytest.mark.parametrize(("options", "is_reported"), [({"ttl": "1h", "renewable": False}, True), ({}, False)])
+async def test_a_token_that_is_not_renewable_is_reported_if_it_expires(kms, options, is_reported) -> None:
+    client = vault_client.VaultClient(kms.config["address"], kms.config["token"])
+    token = (await asyncio.to_thread(client.request, "PUT", "auth/token/create", options))["auth"]["client_token"]
+    seal = transit.TransitSeal(kms.config["address"], token, "unseal", "transit")
+    await seal.wrap(ROOT_KEY)
+    await seal._renewal_task
+    assert ("is not renewable, and cannot unseal the server after 20" in seal.renewal_error) == is_reported
+    assert isinstance(seal.renewal_error, AdvanceNotice) == is_reported
 
 
 class TestTransit(Conformance):

@@ -127,6 +127,8 @@ async def renewing_seal(serve, monkeypatch, responses, sleep):
     """Return a seal that has been used once. Its renewals get ``responses``, and it waits by calling ``sleep``."""
 
     def handle(request, body):
+        if request.path.endswith("/lookup-self"):
+            raise ErrorResponse(403, {})
         if not request.path.endswith("/renew-self"):
             return echo(request, body)
         if isinstance(response := responses.pop(0), ErrorResponse):
@@ -163,3 +165,18 @@ async def test_closing_the_seal_stops_the_renewals(serve, monkeypatch):
     await seal.close()
     with pytest.raises(asyncio.CancelledError):
         await seal._renewal_task
+
+
+async def test_a_token_is_reported_in_the_last_two_weeks_before_its_maximum_ttl(serve, monkeypatch):
+    day, errors = 86400, []
+    ttls = [3600, 3599, 32 * day, 15 * day, 13 * day, 13 * day]
+
+    async def sleep(_):
+        await is_created.wait()
+        errors.append(seal.renewal_error)
+
+    is_created = asyncio.Event()
+    seal = await renewing_seal(serve, monkeypatch, [*map(renewable, ttls), {}], sleep)
+    is_created.set()
+    await seal._renewal_task
+    assert ["has reached its maximum TTL" in error for error in errors] == [False, False, False, False, True, False]
