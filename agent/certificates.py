@@ -24,9 +24,9 @@ class IssuedCertificate(NamedTuple):
     not_before: float
     not_after: float
 
-    def is_fresh(self, now: float) -> bool:
-        """Return whether more than a tenth of the lifetime is left."""
-        return self.not_after - now > (self.not_after - self.not_before) / 10
+    def time_at(self, fraction: float) -> float:
+        """Return the time at which this fraction of the lifetime has passed."""
+        return self.not_before + fraction * (self.not_after - self.not_before)
 
 
 def certificate_from_response(response: Mapping[str, Any]) -> IssuedCertificate | None:

@@ -259,27 +259,31 @@ class Sources:
         return HeldSecret.from_response(secret, _to_struct(secret), self._clock(), interval, threshold)
 
     def _restore_certificate(self, key: Key, destination: str) -> HeldSecret | None:
-        """Recover the certificate from the rendered files, unless it expires soon."""
+        """Recover the certificate from the rendered files, unless it is due. A restart does not postpone that."""
         texts = {}
         for path in {destination, *self._destinations}:
             with contextlib.suppress(OSError):
                 texts[path] = Path(path).read_text(errors="replace")
         certificate = find_rendered_certificate(texts.pop(destination, ""), texts.values(), dict(key.given))
-        return self._certificate_entry(certificate) if certificate and certificate.is_fresh(time.time()) else None
+        now = time.time()
+        if certificate is None or (due := certificate.time_at(self._config.lease_renewal_threshold)) <= now:
+            return None
+        return self._certificate_entry(certificate, (due - now) / (certificate.not_after - now))
 
     def _issue_certificate(self, key: Key) -> HeldSecret:
         """Request a new certificate. Raises SecretNotFound if the response has none."""
         certificate = certificate_from_response((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
         if certificate is None:
             raise SecretNotFound(f"{key.path} did not return a certificate")
-        return self._certificate_entry(certificate)
+        return self._certificate_entry(certificate, self._config.lease_renewal_threshold)
 
-    def _certificate_entry(self, certificate: IssuedCertificate) -> HeldSecret:
-        """Build a cache entry that exposes a certificate to templates."""
+    def _certificate_entry(self, certificate: IssuedCertificate, fraction: float) -> HeldSecret:
+        """Build a cache entry that exposes a certificate to templates for this fraction of its remaining lifetime."""
         ca = certificate.chain[0] if certificate.chain else ""
         parts = {"Cert": certificate.cert, "Key": certificate.key, "CA": ca, "CAChain": list(certificate.chain)}
         value = Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
-        return HeldSecret(value, plan_renewal(self._clock(), max(certificate.not_after - time.time(), 1.0), 0, False))
+        ttl = max(certificate.not_after - time.time(), 1.0)
+        return HeldSecret(value, plan_renewal(self._clock(), ttl, 0, False, fraction))
 
 
 def _read_file(path: Path) -> str:

@@ -7,6 +7,7 @@ import json
 import os
 import stat
 import time
+from dataclasses import replace
 
 import pytest
 from caveau.agent.config import FileTemplateConfig
@@ -172,6 +173,32 @@ def test_a_certificate_is_kept_over_a_restart_of_the_agent(caveau: Server, home:
     assert rendered[0].count("-----BEGIN CERTIFICATE") == 2
     assert "PRIVATE KEY" in rendered[0]
     assert rendered[0] == rendered[1]
+
+
+@pytest.mark.parametrize("restart_after", [0, 600, 1100])
+def test_a_certificate_is_replaced_at_the_threshold_despite_restarts(caveau, home, monkeypatch, restart_after):
+    mount_pki(caveau)
+    text = make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/app"').replace("$HOME", str(home.directory))
+    settings = load([str(home.write("agent.hcl", text))])
+    config = replace(settings.template_config, lease_renewal_threshold=0.25)
+    key, now, started = Key("pkiCert", "pki/issue/web", (("common_name", "a.example"),)), 0, time.time()
+    monkeypatch.setattr(time, "time", lambda: started + now)
+
+    def start():
+        sources = Sources(create_client(settings.vault, ""), config, clock=lambda: now)
+        sources.set_token(caveau.token)
+        return sources
+
+    def render():
+        list(sources.refresh(lambda _, error: pytest.fail(str(error))))
+        fields = sources.get(key, str(home.directory / "app")).fields
+        return home.write("app", fields["Cert"] + fields["Key"]).read_text()
+
+    sources = start()
+    first = render()
+    for now in (600, 700, 1100):
+        sources = start() if now == restart_after else sources
+        assert (render() == first) == (now < 900)
 
 
 def public_keys(home: Home) -> tuple[bytes, bytes]:
