@@ -18,6 +18,7 @@ from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
+from .ssh_destination import find_destination
 
 _DEFAULT_KEY_FILES = ("id_ed25519", "id_ecdsa", "id_rsa")
 _EXTENSIONS = (
@@ -27,7 +28,7 @@ _EXTENSIONS = (
 
 def ssh(run: Invocation) -> int:
     """Get SSH credentials in the selected ``-mode``, run ssh with them, and return its exit code."""
-    user, _, host = run.args[0].rpartition("@")
+    user, host, port = find_destination(run.args)
     user = user or getpass.getuser()
     if not run.flags.get_string("role"):
         raise CommandError("No -role specified. Specify the role of the SSH secrets engine to log in with.", 1)
@@ -35,7 +36,7 @@ def ssh(run: Invocation) -> int:
         case "ca":
             return _connect_with_certificate(run, user)
         case "otp":
-            return _connect_with_otp(run, user, host)
+            return _connect_with_otp(run, user, host, port)
         case mode:
             raise CommandError(f"Unknown SSH mode: {mode or '(none)'}. Use -mode=ca or -mode=otp.", 1)
 
@@ -76,7 +77,7 @@ def _sign_key(run: Invocation, body: dict[str, str]) -> Secret | None:
         return run.client.write(path, body)
 
 
-def _connect_with_otp(run: Invocation, user: str, host: str) -> int:
+def _connect_with_otp(run: Invocation, user: str, host: str, port: str) -> int:
     """Generate a one-time password for the host, and run ssh with it, through sshpass if that is installed."""
     try:
         address = socket.getaddrinfo(host, None)[0][4][0]
@@ -87,7 +88,7 @@ def _connect_with_otp(run: Invocation, user: str, host: str) -> int:
         secret = run.client.write(path, {"ip": address, "username": user}) or {}
     if run.flags.get_bool("no-exec"):
         return run.print_secret(secret, run.flags.get_string("field"))
-    options = ["-p", _require_field(secret, "port"), *_host_key_options_from_flags(run)]
+    options = ["-p", port or _require_field(secret, "port"), *_host_key_options_from_flags(run)]
     password = _require_field(secret, "key")
     if sshpass := shutil.which("sshpass"):
         return _run_ssh(run, options, [sshpass, "-e"], {"SSHPASS": password})
@@ -152,7 +153,7 @@ SSH = Command(
     "ssh",
     ssh,
     "Connects to a host over SSH, with a certificate (-mode=ca) or a one-time password (-mode=otp)\n"
-    "from the SSH secrets engine. Arguments after the host are passed to ssh.\n\n"
+    "from the SSH secrets engine. Arguments after the host or after -- are passed to ssh.\n\n"
     "    $ caveau ssh -mode=ca -role=admins ann@web.example.com",
     usage="[options] username@ip [ssh options]",
     arity=Arity(1, None, "1-n"),

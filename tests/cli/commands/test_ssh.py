@@ -77,3 +77,14 @@ def test_wrong_usage(caveau: Runner, arguments: list[str], code: int, problem: s
     result = caveau("ssh", *arguments)
     assert result.code == code
     assert problem in result.err
+
+
+@pytest.mark.parametrize("arguments", [
+    "-p 2200 ann@127.0.0.1", "-vp2200 -l ann 127.0.0.1 ls -l /", "127.0.0.1 -lann -o Port=2200",
+    "-J bob@jump -oUser=ann -4p 2200 eve@127.0.0.1", "-i a@b -p 2200 -- ann@127.0.0.1 mail bob@home",
+])  # fmt: skip
+def test_options_may_precede_the_host(caveau: Runner, fake_ssh: Path, arguments: str) -> None:
+    with serving(PASSWORD) as stub:
+        caveau("ssh", f"-address={stub.address}", "-mode=otp", "-role=o", "--", *arguments.split())
+    assert stub.requests[0].body == {"ip": "127.0.0.1", "username": "ann"}
+    assert Path(f"{fake_ssh}.log").read_text() == f"-p 2200 -o StrictHostKeyChecking=ask {arguments}\n"
