@@ -12,6 +12,7 @@ import tempfile
 import time
 import warnings
 from collections.abc import Iterator, Mapping, Sequence
+from datetime import timedelta
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
@@ -190,7 +191,9 @@ class Server:
                 host, timeout=60, context=ssl.create_default_context(cafile=self._ca_file)
             )
         with contextlib.closing(connection):
-            connection.request(method, f"/v1/{path}", json.dumps(data), {"X-Vault-Token": self.token})
+            connection.request(
+                method, f"/v1/{path}", json.dumps(data, default=_encode_duration), {"X-Vault-Token": self.token}
+            )
             response = connection.getresponse()
             raw = response.read()
         if response.status >= 400:
@@ -302,8 +305,11 @@ class Server:
         self.write("auth/token/revoke", {"token": token})
         return token
 
-    def advance(self, seconds: float) -> None:
-        """Advance the server's clock until the next ``reset``. Tokens and leases expire as if the time had passed."""
+    def advance(self, seconds: float | str | timedelta) -> None:
+        """Advance the server's clock until the next ``reset``. Tokens and leases expire as if the time had passed.
+
+        ``seconds`` can also be a duration such as ``"1h"``.
+        """
         self.write("sys/dev/advance", {"seconds": seconds})
 
     @contextlib.contextmanager
@@ -315,7 +321,7 @@ class Server:
             yield
 
     @contextlib.contextmanager
-    def slow(self, seconds: float, path: str = "*", times: int | None = None) -> Iterator[None]:
+    def slow(self, seconds: float | str | timedelta, path: str = "*", times: int | None = None) -> Iterator[None]:
         """Delay responses by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
         with self._inject_fault({"delay": seconds, "path": path}, times):
             yield
@@ -347,3 +353,9 @@ class Server:
                 recent = ", ".join(self.requests[-_REPORTED_REQUESTS:]) or "none"
                 message = f"no request triggered the fault for {fault['path']!r}. The latest requests were: {recent}"
                 _warn_of_unused_fault(message)
+
+
+def _encode_duration(value: object) -> float:
+    if not isinstance(value, timedelta):
+        raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+    return value.total_seconds()

@@ -26,6 +26,7 @@ import stat
 import sys
 from collections import deque
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import unquote
 
@@ -34,6 +35,7 @@ import orjson
 from ...framework.clock import Clock, SystemClock
 from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import CaveauError, InvalidRequest, NotFound
+from ...framework.wire import parse_duration
 from ...storage.inmem import InmemStore
 from ..core import Core
 from ..http.connection import Handler
@@ -295,9 +297,12 @@ class DevControl:
     async def _advance_clock(self, body: Any) -> None:
         """Advance the clock by the ``seconds`` in ``body``, and expire everything that is then due."""
         seconds = body.get("seconds") if isinstance(body, dict) else None
+        with suppress(ValueError):
+            seconds = parse_duration(seconds)
         if not isinstance(seconds, int | float) or not 0 <= seconds <= _MAX_CLOCK_OFFSET_SECONDS - self._clock.ahead:
             raise InvalidRequest(
-                "'seconds' must be a non-negative number, and the clock cannot be advanced by over 100 years in total"
+                "'seconds' must be a non-negative number or a duration such as 1h, "
+                "and the clock cannot be advanced by over 100 years in total"
             )
         self._clock.ahead += seconds
         while self._core.namespaces is not None and await self._core.namespaces.reaper.reap():

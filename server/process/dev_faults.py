@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.formats.globs import matches
 from ...framework.records import record_class
+from ...framework.wire import parse_duration
 from ..http.http_request import HttpRequest
 from ..http.request_headers import RequestHeaders
 
@@ -38,7 +39,7 @@ class Fault:
     def parse(cls, spec: Any) -> Fault:
         """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
         try:
-            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), float(spec.get("delay", 0))
+            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), _seconds(spec.get("delay", 0))
             times, drop = int(spec.get("times", -1)), spec.get("drop", "")
         except (AttributeError, TypeError, ValueError):
             raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
@@ -51,6 +52,13 @@ class Fault:
         if drop not in ("", "request", "response"):
             raise InvalidRequest('drop must be "request" or "response"')
         return cls(path.removeprefix("/").removeprefix("v1/"), status, delay, drop, times)
+
+
+def _seconds(delay: Any) -> float:
+    try:
+        return float(delay)
+    except ValueError:
+        return parse_duration(delay)
 
 
 async def kv_secret_path(namespaces: Namespaces, request: HttpRequest, api_path: str) -> str | None:

@@ -34,11 +34,11 @@ export class Server {
    */
   failing<T>(fault: { status?: number; path?: string; times?: number }, work: Work<T>): Promise<T>;
   /** While `work` runs, delay the responses for `path` by `seconds`, at most `times` times. */
-  slow<T>(fault: { seconds: number; path?: string; times?: number }, work: Work<T>): Promise<T>;
+  slow<T>(fault: { seconds: number | string; path?: string; times?: number }, work: Work<T>): Promise<T>;
   /** While `work` runs, close the connection instead of responding. With `processed`, the request takes effect first. */
   dropping<T>(fault: { path?: string; times?: number; processed?: boolean }, work: Work<T>): Promise<T>;
   /** Advance the server's clock until the next reset, so that tokens and leases expire. */
-  advance(seconds: number): Promise<void>;
+  advance(seconds: number | string): Promise<void>;
   /** Respond like a sealed server until `unseal` or the next reset. */
   seal(): Promise<void>;
   /** Unseal the server, or all nodes of a cluster, and keep all data and tokens. */

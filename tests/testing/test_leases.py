@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import hvac
 import pytest
@@ -20,15 +21,15 @@ USERS = [{"username": "first"}, {"username": "second"}]
 
 
 def test_a_lease_is_renewed_up_to_its_maximum_and_expires(caveau):
-    caveau.seed({PATH: {"ttl": "1h", "max_ttl": "90m", "data": USERS}})
+    caveau.seed({PATH: {"ttl": "1h", "max_ttl": timedelta(minutes=90), "data": USERS}})
     client = caveau.client
     first, second, third = (client.secrets.database.generate_credentials("app") for _ in range(3))
     assert [secret["data"] for secret in (first, second, third)] == [*USERS, USERS[-1]]
     assert (first["lease_duration"], first["renewable"]) == (3600, True)
     client.sys.revoke_lease(second["lease_id"])
-    caveau.advance(3000)
+    caveau.advance("50m")
     assert 2000 < client.sys.renew_lease(first["lease_id"])["lease_duration"] <= 2400
-    caveau.advance(1000)
+    caveau.advance(timedelta(seconds=1000))
     assert client.sys.list_leases(PATH)["data"]["keys"] == [first["lease_id"].rpartition("/")[2]]
     assert client.sys.read_lease(first["lease_id"])["data"]["ttl"] > 0
     caveau.advance(1401)
@@ -112,3 +113,10 @@ def test_the_vault_agent_renews_a_lease_and_renders_the_next_credentials(caveau,
     with run_process([find("vault"), "agent", "-config=agent.hcl"], tmp_path):
         until(lambda: (tmp_path / "user").read_text() == "second", problem=(tmp_path / "log").read_text)
     assert "PUT sys/leases/renew" in caveau.requests
+
+
+def test_a_delay_is_a_duration_too(caveau):
+    with caveau.slow("50ms"):
+        assert requests.get(f"{caveau.address}/v1/secret/data/a", timeout=30).elapsed >= timedelta(milliseconds=45)
+    with pytest.raises(RuntimeError, match="a duration such as 1h"):
+        caveau.advance("an hour")
