@@ -65,6 +65,8 @@ class Real(NamedTuple):
     recovering: bool = False
     configuration_index: int = 0
     querying: bool = False
+    followers: dict | None = None
+    deadline: float = 0
 
 
 class Observer:
@@ -138,6 +140,11 @@ class Observer:
             status.log_incomplete,
             status.configuration.index,
             driver._raft.recovery.is_querying,
+            {
+                peer: [progress.state, str(progress.next_index), str(progress.match_index)]
+                for peer, progress in driver._raft.replication.progress.items()
+            },
+            driver._raft.election.deadline,
         )
         self.states[status.node].append(state)
 
@@ -313,3 +320,26 @@ def test_the_page_shows_the_real_state(chromium, monkeypatch, tmp_path, text):
             assert any(shows(state, row) for state in current), (at, row, current)
         cut = next(cut for since, cut in reversed(real.cuts) if since <= real.began + at)
         assert (set(re.findall(r"n\d to n\d", label)), cut_count) == (cut, len(cut))
+
+
+@pytest.mark.slow
+def test_the_page_shows_the_real_progress_and_timer_of_each_follower(chromium, monkeypatch, tmp_path):
+    text = "writers = 10/s\nrtt n3 = 200ms\nat 500ms for 1s: kill n3\nat 1s: snapshot leader\nat 4s: end"
+    real = Observer(monkeypatch, text)
+    write(tmp_path / "run.html", real.run, {})
+    chromium.open(f"file://{tmp_path}/run.html")
+    read = """return arguments[0].map((at) => {
+      cursorTime = at; renderCluster();
+      return [...$("followers").rows].slice(1).map((row) => [...row.cells].map((cell) => cell.textContent));
+    })"""
+    times, seen = [0.0623 + step / 10 for step in range(39)], set()
+    for at, rows in zip(times, chromium.run(read, times), strict=True):
+        assert {node: progress for node, *progress, _ in rows} == real.around("n1", at)[0].followers, at
+        for node, state, *_, timer in rows:
+            seen.add(state)
+            if (follower := real.around(node, at)[0]).role == "down":
+                assert timer == ""
+            else:
+                left = 1000 * (follower.deadline - real.began - at)
+                assert int(timer.removesuffix(" ms")) == pytest.approx(left, abs=2), (at, node)
+    assert seen == {"probe", "replicate", "snapshot"}
