@@ -21,8 +21,9 @@ _TICK_SECONDS = 0.2
 _STALL_SECONDS = 0.4  # between two ticks: less than an election takes
 _PAUSE_SECONDS = 3.0  # between two ticks: more than a busy machine causes
 _BACKLOG_TICK_SECONDS, _BACKLOG_TICKS = 0.05, 20
-"""The time for reading the sockets after a stall, once the last waiting connection has been accepted. It is counted
-in ticks, so that it is not used up while the event loop is blocked, as it can be by the change of role."""
+"""The time for reading the sockets after a stall, once the last waiting connection has been accepted. Empty sockets
+do not show that the backlog has been read, because a proxy sends its write only after the TLS handshake. The time is
+counted in ticks, so that it is not used up while the event loop is blocked, as it can be by the change of role."""
 
 
 class LateWriteGuard:
