@@ -68,7 +68,7 @@ ACTIONS = {
     "transfer": Keyword("Ask the leader, once, to transfer its leadership to this node", "transfer n2"),
     "snapshot": Keyword(
         "Make a running node checkpoint its state machine and discard the applied entries of its log. A follower that "
-        "still needs them then gets an InstallSnapshot for each 128 KiB",
+        "still needs them then gets an InstallSnapshot for each chunk",
         "snapshot leader"),
     "add": Keyword(
         "Add a new or removed node, with an empty disk, as a learner (a non-voter), and promote it once it has caught "

@@ -33,7 +33,8 @@ from .replication import Replication
 
 _log = logging.getLogger(__name__)
 
-_CHUNK_BYTES = 128 << 10
+_CHUNK_BYTES, _MAX_CHUNK_BYTES = 128 << 10, 1 << 20
+"""A broken connection loses the chunk in transit, so chunks grow only while they leave the link mostly idle."""
 _FAILED_CHUNK_PAUSE_SECONDS = 5.0
 """A follower that has passed over a chunk probably has a full disk, so an immediate retry would fail too."""
 _RECONNECT_TIMEOUT_SECONDS = 60.0
@@ -55,6 +56,7 @@ class _OutgoingSnapshot:
     transfer_id: int
     retains_log_until: float  # infinite once the follower has stored a chunk, because installing can take minutes
     offset: int = 0  # of the chunk that the follower needs next
+    chunk_bytes: int = _CHUNK_BYTES
     sent_at: float = 0.0
     retry_at: float = inf
     expires_at: float = inf  # finite while the follower is disconnected
@@ -62,13 +64,20 @@ class _OutgoingSnapshot:
     digest: hashlib._Hash = field(default_factory=hashlib.sha256)
     hashed_bytes: int = 0
 
+    def resize_chunks(self, now: float, round_trip_seconds: float) -> None:
+        """Double the size if the last chunk's time was mostly latency, and halve it if it was mostly transmission."""
+        if now - self.sent_at < 2 * round_trip_seconds:
+            self.chunk_bytes = min(2 * self.chunk_bytes, _MAX_CHUNK_BYTES)
+        elif now - self.sent_at > 4 * round_trip_seconds:
+            self.chunk_bytes = max(self.chunk_bytes // 2, _CHUNK_BYTES)
+
     def read_chunk(self, offset: int) -> InstallSnapshot:
         """Read the chunk at ``offset`` from the disk, update the hash, and build the request. Runs on a thread."""
         source = self.source
-        data = source.read(offset, _CHUNK_BYTES)
-        if offset == self.hashed_bytes:  # a chunk that is resent is not hashed again
-            self.digest.update(data)
-            self.hashed_bytes += len(data)
+        data = source.read(offset, self.chunk_bytes)
+        if offset <= self.hashed_bytes < offset + len(data):  # what is resent is not hashed again
+            self.digest.update(data[self.hashed_bytes - offset :])
+            self.hashed_bytes = offset + len(data)
         is_last = offset + len(data) == source.size_bytes
         return InstallSnapshot(
             term=self.term,
@@ -142,6 +151,7 @@ class SnapshotSender:
         if (transfer := self._transfers.get(peer)) is not None:
             transfer.expires_at = inf if connected else self._clock() + _RECONNECT_TIMEOUT_SECONDS
             transfer.retry_at = -inf if connected else inf
+            transfer.chunk_bytes = _CHUNK_BYTES
 
     def _may_copy(self) -> bool:
         return not (self._creating_for or self._state_machine.staging_index) and self._clock() >= self._next_copy_at
@@ -211,6 +221,7 @@ class SnapshotSender:
             return  # a duplicate: that chunk is on its way, and a second copy would double all later ones too
         if response.next_offset < transfer.source.size_bytes:
             transfer.offset, transfer.retains_log_until = response.next_offset, inf
+            transfer.resize_chunks(self._clock(), progress.min_round_trip_seconds)
             self._send_chunk(peer, transfer)
             return
         self._replication.on_snapshot_sent(peer, transfer.source.index)

@@ -53,6 +53,7 @@ class Progress:
     read_round: int = 0  # the latest round of heartbeats that it has acknowledged
     lease_expiry: float = 0.0  # it votes for no other node until then
     round_trip_seconds: float | None = None  # including its fsync
+    min_round_trip_seconds: float = inf  # the latency of the link, without the time in its queues
     fsync_seconds: float = 0.0
     sampled_at: float = 0.0  # when a round trip was last passed to the timeouts
 

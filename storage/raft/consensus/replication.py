@@ -123,6 +123,7 @@ class Replication:
         if (progress := self.progress.get(peer)) is not None:
             after_match = self._sender.with_overlap(progress.match_index + 1)
             self._sender.probe(progress, after_match if progress.match_index else progress.next_index)
+            progress.min_round_trip_seconds = inf  # the next connection may take another route
         if connected:
             self.connected.add(peer)
             self.needs_broadcast = True
@@ -244,6 +245,7 @@ class Replication:
         now = progress.last_contact = self._clock()
         sent_at = abs(response.sent_at)
         progress.round_trip_seconds, progress.fsync_seconds = now - sent_at, response.fsync_seconds
+        progress.min_round_trip_seconds = min(progress.min_round_trip_seconds, now - sent_at)
         if sent_at >= progress.sampled_at:  # one sample per round trip, or one pause would count many times
             progress.sampled_at = now
             self._timeouts.record_round_trip(peer, progress.round_trip_seconds)

@@ -21,6 +21,13 @@ STORIES = {
         at 45s: end
         expect elections = 0
     """,
+    "a snapshot fills a fast link to a distant node": """
+        rtt n3 = 200ms
+        at 0s for 2s: kill n3
+        at 0s for 1s: writers = 20 of 400KB every 5s
+        at 1.5s: snapshot all
+        at 8s: end
+    """,
     "a backlog is sent once": """
         bandwidth n3 = 5Mbit/s
         rtt n3 = 80ms

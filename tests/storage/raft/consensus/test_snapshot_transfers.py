@@ -274,3 +274,23 @@ def test_a_long_log_is_not_kept_for_a_follower_that_stores_nothing(leader, has_s
     leader.wait(61)
     leader.write(20)
     assert (leader.raft.log.first_index <= first.last_included_index) is has_stored_chunk
+
+
+def test_chunks_follow_the_speed_of_the_link_and_keep_their_hash_when_they_are_cut_differently(leader):
+    leader.state_machine.padding = 4 << 20
+    chunk = leader.start_transfer()
+    leader.raft.replication.progress["c"].min_round_trip_seconds = 0.01
+    data, sizes = chunk.data, []
+    for seconds in (0.01, 0.03, 0.01, 0.01, 0.01, 0.05):
+        leader.wait(seconds)
+        leader.acknowledge(chunk)
+        [chunk] = leader.chunks()
+        data += chunk.data
+        sizes.append(len(chunk.data) >> 10)
+    assert sizes == [256, 256, 512, 1024, 1024, 512]
+    leader.step("c", InstallSnapshotResponse(chunk.term, chunk.transfer_id, 0))  # it has restarted
+    while not chunk.sha256:
+        [chunk] = leader.chunks()
+        data = data[: chunk.offset] + chunk.data
+        leader.acknowledge(chunk)
+    assert chunk.sha256 == hashlib.sha256(data).digest()
