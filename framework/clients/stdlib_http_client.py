@@ -41,13 +41,14 @@ class StdlibHttpClient(BaseHttpClient):
 
     The arguments are those of ``HttpClient``, but ``CAVEAU_PROXY_ALL`` overrides ``proxies``. ``short_wildcards``:
     accept certificates for names such as ``*.vault-internal``, as Go does. This modifies the TLS context.
+    ``socket_path``: send requests for http:// URLs to this Unix socket, whatever their host.
     """
 
     def __init__(
         self, trusted: str | SSLContext = "", *, server_name: str = "", proxies: bool = True,
-        short_wildcards: bool = False,
+        short_wildcards: bool = False, socket_path: str = "",
     ) -> None:  # fmt: skip
-        self._trusted, self._server_name = trusted, server_name
+        self._trusted, self._server_name, self._socket_path = trusted, server_name, socket_path
         self._proxies, self._short_wildcards = proxies, short_wildcards
 
     @cached_property
@@ -91,7 +92,8 @@ class StdlibHttpClient(BaseHttpClient):
     def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
         """Send a request with an opener that has no handlers for redirects and error statuses."""
         # urllib's ``ProxyHandler`` would apply its own rules for ``NO_PROXY``.
-        if (proxy := urlsplit(supported_proxy(request.full_url, by_default=self._proxies))).netloc:
+        proxy = urlsplit("" if self._socket_path else supported_proxy(request.full_url, by_default=self._proxies))
+        if proxy.netloc:
             if not request.has_header("Host"):  # urllib would send the address of the proxy through the tunnel
                 request.add_header("Host", request.host)
             request.set_proxy(proxy.netloc.rpartition("@")[2], proxy.scheme)
@@ -99,7 +101,10 @@ class StdlibHttpClient(BaseHttpClient):
                 request.add_header(name, value)
         opener = OpenerDirector()
         opener.addheaders = [("User-Agent", USER_AGENT)]
-        handlers: list[BaseHandler] = [_Handler(self._tls_for, self._server_name, canceller), UnknownHandler()]
+        handlers: list[BaseHandler] = [
+            _Handler(self._tls_for, self._server_name, canceller, self._socket_path),
+            UnknownHandler(),
+        ]
         for handler in handlers:
             opener.add_handler(handler)
         try:
@@ -142,12 +147,21 @@ class _Connection(HTTPConnection):
     """A connection that can be cancelled, and that verifies the TLS certificate for ``server_name``."""
 
     def __init__(
-        self, host: str, *, tls: SSLContext | None, server_name: str, canceller: _Canceller, **options: Any
+        self,
+        host: str,
+        *,
+        tls: SSLContext | None,
+        server_name: str,
+        canceller: _Canceller,
+        socket_path: str = "",
+        **options: Any,
     ) -> None:
         self.default_port = 80 if tls is None else 443
         super().__init__(host, **options)
         self._tls, self._server_name, self._canceller = tls, server_name, canceller
-        self._create_connection = lambda address, timeout, _source: connect_blocking(address, timeout)
+        self._create_connection = lambda address, timeout, _source: (
+            _connect_unix(socket_path, timeout) if socket_path else connect_blocking(address, timeout)
+        )
 
     def connect(self) -> None:
         """Connect, register the socket so that the request can be cancelled, and start TLS if there is a context."""
@@ -157,17 +171,39 @@ class _Connection(HTTPConnection):
             self.sock = self._tls.wrap_socket(self.sock, server_hostname=self._server_name)
 
 
+def _connect_unix(path: str, timeout: float) -> socket.socket:
+    connection = _UnixSocket(socket.AF_UNIX)
+    try:
+        connection.settimeout(timeout)
+        connection.connect(path)
+    except OSError:
+        connection.close()
+        raise
+    return connection
+
+
+class _UnixSocket(socket.socket):
+    def setsockopt(self, *_: Any) -> None:
+        """Ignore the TCP_NODELAY that ``http.client`` sets, which a Unix socket rejects."""
+
+
 class _Handler(AbstractHTTPHandler):
     """Makes urllib use ``_Connection`` for one request."""
 
     http_request = https_request = AbstractHTTPHandler.do_request_
 
-    def __init__(self, tls_for: Callable[[str], SSLContext], server_name: str, canceller: _Canceller) -> None:
+    def __init__(
+        self, tls_for: Callable[[str], SSLContext], server_name: str, canceller: _Canceller, socket_path: str
+    ) -> None:
         super().__init__()
+        self._socket_path = socket_path
         self._tls_for, self._server_name, self._canceller = tls_for, server_name, canceller
 
     def http_open(self, request: Request) -> HTTPResponse:
-        return self.do_open(partial(_Connection, tls=None, server_name="", canceller=self._canceller), request)
+        return self.do_open(
+            partial(_Connection, tls=None, server_name="", canceller=self._canceller, socket_path=self._socket_path),
+            request,
+        )
 
     def https_open(self, request: Request) -> HTTPResponse:
         """Send a request over a cancellable TLS connection, verified for the configured server name, the URL's host or

@@ -34,8 +34,9 @@ class AwsKmsSeal(KmsSeal):
         region = settings.text("region", "AWS_REGION", "AWS_DEFAULT_REGION")
         kms = AwsKms(
             rest.Transport(), server_credentials=ANYWHERE, region=region, endpoint=endpoint,
-            access_key=settings.text("access_key"), secret_key=settings.text("secret_key"),
-            session_token=settings.text("session_token"), credentials_file=settings.text("shared_creds_filename"),
+            access_key=settings.credential("access_key"), secret_key=settings.credential("secret_key"),
+            session_token=settings.credential("session_token"),
+            credentials_file=settings.text("shared_creds_filename"),
             profile=settings.text("shared_creds_profile"),
             pod_role={f"AWS_{name.upper()}": value for name in _POD_ROLE_SETTINGS if (value := settings.text(name))},
         )  # fmt: skip

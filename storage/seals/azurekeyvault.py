@@ -37,9 +37,9 @@ class AzureKeyVaultSeal(KmsSeal):
             rest.Transport(),
             name,
             server_credentials=ANYWHERE,
-            tenant=settings.text("tenant_id", "AZURE_TENANT_ID", environment_first=True),
-            client=settings.text("client_id", "AZURE_CLIENT_ID", environment_first=True),
-            secret=settings.text("client_secret", "AZURE_CLIENT_SECRET", environment_first=True),
+            tenant=settings.credential("tenant_id", "AZURE_TENANT_ID", environment_first=True),
+            client=settings.credential("client_id", "AZURE_CLIENT_ID", environment_first=True),
+            secret=settings.credential("client_secret", "AZURE_CLIENT_SECRET", environment_first=True),
             environment=settings.text("environment", "AZURE_ENVIRONMENT", environment_first=True),
             domain=settings.text("resource", "AZURE_AD_RESOURCE", environment_first=True),
         )

@@ -10,6 +10,7 @@ from ...framework.host.optional_packages import extra
 from ...framework.wire import parse_bool
 from .keeper import KmsSeal
 from .pkcs11_token import Pkcs11Token
+from .references import resolve_or_keep
 from .settings import Settings
 
 if TYPE_CHECKING:
@@ -39,7 +40,7 @@ class Pkcs11Seal(KmsSeal):
             return settings.text(name, f"VAULT_HSM_{variable or name.upper()}", environment_first=True)
 
         library = settings.required("lib", "VAULT_HSM_LIB", environment_first=True)
-        pin = settings.required("pin", "VAULT_HSM_PIN", environment_first=True)
+        pin = resolve_or_keep("pin", settings.required("pin", "VAULT_HSM_PIN", environment_first=True))
         slot, token_label = text("slot"), text("token_label")
         label, key_id = text("key_label"), text("key_id")
         mechanism, digest = text("mechanism"), text("rsa_oaep_hash") or "sha256"

@@ -11,6 +11,7 @@ from typing import TypeVar
 from ...framework.errors import InvalidRequest, NotSet
 from ...framework.wire import strip_pasted
 from ..unknown_settings import warn_of_unknown
+from .references import resolve_or_keep
 
 _VERBATIM_SETTINGS = (
     "current_key",
@@ -55,6 +56,10 @@ class Settings:
         if variables:
             raise NotSet(f'seal "{self._seal}" needs {name} (or {variables[0]} in the environment)')
         raise InvalidRequest(f'seal "{self._seal}" needs {name}')
+
+    def credential(self, name: str, *variables: str, environment_first: bool = False) -> str:
+        """Return a setting like ``text``, but follow a reference such as ``env://NAME`` or ``file://PATH``."""
+        return resolve_or_keep(name, self.text(name, *variables, environment_first=environment_first))
 
     def finish(self) -> None:
         """Log a warning for the settings in the block that were never read."""

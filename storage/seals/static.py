@@ -8,7 +8,6 @@ from __future__ import annotations
 import binascii
 import os
 from collections.abc import Mapping
-from pathlib import Path
 from typing import ClassVar, Self
 
 from cryptography.exceptions import InvalidTag
@@ -18,6 +17,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats import base64text
 from ...framework.host.files import decode_file_text
 from . import WrongSealKey
+from .references import read_reference
 from .settings import Settings
 
 _KEY_SIZE, _NONCE_SIZE = 32, 12
@@ -120,21 +120,10 @@ def _read_key(setting: str, source: str) -> bytes:
 
     Raises InvalidRequest, naming ``setting``, if the key is missing or malformed.
     """
-    scheme, _, location = source.partition("://")
-    try:
-        if scheme == "env":
-            raw = os.environ[location].encode()
-        elif scheme == "credential":
-            raw = (Path(os.environ["CREDENTIALS_DIRECTORY"]) / Path(location).name).read_bytes()
-        else:
-            raw = Path(location).read_bytes() if scheme == "file" else source.encode()
-    except KeyError as error:
-        raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
-    except OSError as error:
-        raise InvalidRequest(f"{setting}: {error.filename}: {error.strerror}") from None
-    key = _decode_key(raw)
+    content = read_reference(setting, source)
+    key = _decode_key(source.encode() if content is None else content)
     if key is None:
-        hint = "" if location else "; to read the key from a file, use file:///PATH"
+        hint = "" if "://" in source else "; to read the key from a file, use file:///PATH"
         raise InvalidRequest(f"{setting}: the key must be {_KEY_SIZE} bytes, either raw, in hex or in base64{hint}")
     return key
 

@@ -18,6 +18,7 @@ from ...framework.problems import AdvanceNotice
 from ...framework.tls.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
+from .references import resolve
 from .settings import Settings
 from .vault_client import VaultApiError, VaultClient
 
@@ -41,21 +42,25 @@ class TransitSeal:
     ) -> None:  # fmt: skip
         """Configure the seal. With ``renews``, the token is renewed in the background.
 
+        ``token`` may be a reference, or empty if a proxy adds one.
         ``server_name`` is the name in the server's certificate, if it differs from the host.
         """
         self._address = address.rstrip("/")
-        self._server = VaultClient(address, token, namespace=namespace, context=context, server_name=server_name)
+        self._server = VaultClient(
+            address, token, namespace=namespace, context=context, server_name=server_name, allows_unix=True
+        )
+        self._unresolved_token = token
         self._paths = {
             operation: f"{quote(mount.strip('/'))}/{operation}/{quote(key, safe='')}"
             for operation in ("encrypt", "decrypt")
         }
-        self._renews = renews
+        self._renews = renews and bool(token)  # a proxy renews its own
         self.renewal_error = ""
         self._renewal_task: asyncio.Task[None] | None = None
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """Create the seal from a ``seal "transit"`` block and the environment, which must provide the address, token,
+        """Create the seal from a ``seal "transit"`` block and the environment, which must provide the address,
         mount path and key name. Raises InvalidRequest if a setting is invalid.
         """
         settings = Settings(cls.type, config, strip=True)
@@ -63,7 +68,8 @@ class TransitSeal:
         mount = settings.required("mount_path", "VAULT_TRANSIT_SEAL_MOUNT_PATH", environment_first=True)
         renewal = settings.text("disable_renewal", "VAULT_TRANSIT_SEAL_DISABLE_RENEWAL", environment_first=True)
         address = settings.required("address", "VAULT_ADDR")
-        token = settings.required("token", "VAULT_TOKEN")
+        # OpenBao prefers the last variable and Vault ignores it, so it must not replace a token that already works.
+        token = settings.text("token", "VAULT_TOKEN", "VAULT_TRANSIT_SEAL_TOKEN")
         namespace = settings.text("namespace", "VAULT_NAMESPACE")
         ca = settings.text("tls_ca_cert", "VAULT_CACERT", "VAULT_CAPATH")
         certificate = settings.text("tls_client_cert", "VAULT_CLIENT_CERT")
@@ -74,7 +80,7 @@ class TransitSeal:
         settings.finish()
         try:
             context = None
-            if address.lower().startswith("https://"):
+            if address.lower().startswith(("https://", "unix://")):  # a standby on a socket can redirect to HTTPS
                 insecure = parse_bool(unverified or "false")
                 context = client_context(read_certificates(ca) if ca else "", insecure=insecure)
                 if certificate:
@@ -131,10 +137,25 @@ class TransitSeal:
 
         Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
         """
-        response = await asyncio.to_thread(self._server.request, "PUT", path, body)
+        response = await asyncio.to_thread(self._request, path, body)
         if self._renews and self._renewal_task is None:
             self._renewal_task = asyncio.create_task(self._renew_token(), name="renew the token of the seal")
         return response
+
+    def _request(self, path: str, body: Mapping[str, Any]) -> dict[str, Any]:
+        hint = "" if self._server.token else "the seal has no token: set token, or VAULT_TOKEN in the environment"
+        # A broken reference is not fatal: an agent may write the file later, and a proxy may replace the token.
+        if source := self._unresolved_token:
+            try:
+                self._server.token, self._unresolved_token = resolve("token", source), ""
+            except InvalidRequest as error:
+                hint = str(error)
+        try:
+            return self._server.request("PUT", path, body)
+        except VaultApiError as error:
+            if hint and error.response_status in (401, 403):
+                raise StoreError(f"{str(error).rstrip()} ({hint})") from None
+            raise
 
     async def _renew_token(self) -> None:
         """Renew the token periodically for as long as it is renewable, and give notice before it expires."""

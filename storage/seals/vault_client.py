@@ -22,6 +22,7 @@ from ...framework.tls.trust import client_context
 _TIMEOUT_SECONDS = 10.0
 _INVALID_RESPONSE_MESSAGE = "the response is truncated, or is not from a Vault server"
 _REDIRECT_LIMIT = 3
+_UNIX_SCHEME = "unix://"
 
 
 class VaultApiError(StoreError):
@@ -37,27 +38,36 @@ class VaultClient:
 
     def __init__(
         self, address: str, token: str, *, namespace: str = "", context: ssl.SSLContext | None = None,
-        server_name: str = "",
+        server_name: str = "", allows_unix: bool = False,
     ) -> None:  # fmt: skip
         """Configure the client. Raises InvalidRequest if ``address`` is not an HTTP or HTTPS URL.
 
         ``context`` is the TLS context, if the system's trusted CAs are not sufficient. ``server_name`` is the name in
-        the server's certificate, if it differs from the host.
+        the server's certificate, if it differs from the host. ``allows_unix`` also accepts ``unix://PATH``. Never set
+        it for an address from the API, whose users must not reach the sockets of this machine.
         """
         parts = urlsplit(address)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
+        self._address = self._url = address.rstrip("/")
+        self._socket_http = None
+        if allows_unix and address.startswith(_UNIX_SCHEME) and (path := address.removeprefix(_UNIX_SCHEME)):
+            self._url, self._socket_http = "http://localhost", StdlibHttpClient(socket_path=path)
+        elif parts.scheme not in ("http", "https") or not parts.hostname:
             raise InvalidRequest("address must be http://HOST:PORT or https://HOST:PORT")
-        self._address, self._token, self._namespace = address.rstrip("/"), token, namespace
+        self.token, self._namespace = token, namespace
         self._context = (context or client_context()) if parts.scheme == "https" else None
-        self._http = StdlibHttpClient(self._context or "", server_name=server_name, proxies=False, short_wildcards=True)
+        self._http = StdlibHttpClient(
+            self._context or context or "", server_name=server_name, proxies=False, short_wildcards=True
+        )
 
     def request(self, method: str, path: str, body: Mapping[str, Any] | None = None) -> dict[str, Any]:
         """Send a request to ``/v1/PATH``, following redirects and retrying if rate-limited, and return the response.
 
         Raises VaultApiError if the server returns an error, and StoreError if there is no valid response.
         """
-        url = f"{self._address}/v1/{path}"
-        headers = {"Content-Type": "application/json", "X-Vault-Request": "true", "X-Vault-Token": self._token}
+        url = f"{self._url}/v1/{path}"
+        headers = {"Content-Type": "application/json", "X-Vault-Request": "true"}
+        if self.token:
+            headers["X-Vault-Token"] = self.token
         if self._namespace:
             headers["X-Vault-Namespace"] = self._namespace
         try:
@@ -89,14 +99,17 @@ class VaultClient:
         if status >= 300:
             reasons = result.get("errors")
             raise VaultApiError(
-                url, status, ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given"
+                url.replace(f"{self._url}/", f"{self._address}/", 1),
+                status,
+                ", ".join(map(str, reasons)) if isinstance(reasons, list) else "no reason given",
             )
         return result
 
     def _send(self, method: str, url: str, body: Mapping[str, Any] | None, headers: Mapping[str, str]) -> Response:
         """Send one request and wait for its response. Raises TransportError."""
         content = b"" if body is None else json.dumps(body).encode()
-        request = self._http.request(
+        client = self._socket_http if self._socket_http and url.startswith(f"{self._url}/") else self._http
+        request = client.request(
             method,
             quote(url, safe=string.punctuation),
             headers=headers,

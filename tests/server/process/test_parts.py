@@ -60,10 +60,10 @@ def test_ciphers_are_checked_without_certificates(configured):
 
 
 def test_missing_environment_variables_are_no_problem(configured):
-    seal = 'seal "transit" {\n address = "https://a"\n mount_path = "transit"\n key_name = "a"\n}'
+    seal = 'seal "transit" {\n address = "https://a"\n mount_path = "transit"\n}'
     config = configured(f'{LISTENER}storage "postgresql" {{}}\n{seal}')
     assert list(find_config_errors(config)) == []
-    with pytest.raises(ConfigError, match="needs token"):
+    with pytest.raises(ConfigError, match="needs key_name"):
         make_seal(config)
     with pytest.raises(ConfigError, match="needs connection_url"):
         make_store(config.storage)

@@ -9,9 +9,11 @@ import ssl
 from types import SimpleNamespace
 
 import pytest
+from aiohttp import web
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.seals import transit
 from caveau.storage.seals.transit import TransitSeal
+from caveau.storage.seals.vault_client import VaultClient
 from caveau.tests.server.conftest import CertificateAuthority
 
 from .conformance import ROOT_KEY
@@ -117,6 +119,69 @@ def test_an_unusable_response_is_reported(serve, handle, problem):
 def test_invalid_settings_are_reported(settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         TransitSeal.from_config(CONFIG | settings)
+
+
+@pytest.mark.parametrize(("token", "variables", "sent"), [
+    ("env://SEAL", {"SEAL": "a", "VAULT_TOKEN": "b"}, "a"),
+    ("file://token", {}, "from-file"),
+    ("credential://token", {"CREDENTIALS_DIRECTORY": "."}, "from-file"),
+    ("string://env://a", {}, "env://a"),
+    ("file", {}, "file"),
+    ("env://UNSET", {"VAULT_TOKEN": "b"}, "env://UNSET"),
+    ("", {"VAULT_TOKEN": "file://token"}, "from-file"),
+    ("", {"VAULT_TRANSIT_SEAL_TOKEN": "c"}, "c"),
+    ("", {"BAO_TRANSIT_SEAL_TOKEN": "c"}, "c"),
+    ("", {"VAULT_TRANSIT_SEAL_TOKEN": "c", "VAULT_TOKEN": "b"}, "b"),
+    ("a", {"VAULT_TRANSIT_SEAL_TOKEN": "c", "VAULT_TOKEN": "b"}, "a"),
+    ("", {}, None),
+])  # fmt: skip
+def test_the_sources_of_the_token(serve, tmp_path, monkeypatch, token, variables, sent):
+    seen = set()
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / "token").write_text("from-file\r\n", encoding="utf-8-sig")
+    for name, value in ({"VAULT_TOKEN": "", "BAO_TOKEN": ""} | variables).items():
+        monkeypatch.setenv(name, value)
+    round_trip(
+        serve(lambda request, body: seen.add(request.headers["X-Vault-Token"]) or echo(request, body)), token=token
+    )
+    assert seen == {sent}
+
+
+def test_a_denied_request_says_why_there_is_no_token_until_its_file_appears(serve, tmp_path):
+    def handle(request, body):
+        if request.headers["X-Vault-Token"] != "t":
+            raise ErrorResponse(403, {"errors": ["permission denied"]})
+        return echo(request, body)
+
+    address, file = serve(handle), tmp_path / "token"
+    with pytest.raises(StoreError, match=r"permission denied \(the seal has no token"):
+        asyncio.run(TransitSeal(address, "", "unseal", "transit").wrap(ROOT_KEY))
+    seal = TransitSeal(address, f"file://{file}", "unseal", "transit", renews=False)
+    for problem, next_content in (("No such file", b"\n"), ("is empty", b"\x80"), ("is not text", b"t")):
+        with pytest.raises(StoreError, match=problem):
+            asyncio.run(seal.wrap(ROOT_KEY))
+        file.write_bytes(next_content)
+    wrapped = asyncio.run(seal.wrap(ROOT_KEY))
+    file.unlink()
+    assert asyncio.run(seal.unwrap(wrapped)) == ROOT_KEY
+
+
+async def test_only_a_seal_can_use_a_unix_socket_and_it_follows_redirects_from_there(serve, tmp_path, monkeypatch):
+    async def handle(request):
+        if "/decrypt/" in request.path:
+            raise web.HTTPTemporaryRedirect(active + request.path)
+        return web.json_response(echo(request, await request.read()))
+
+    await asyncio.to_thread(monkeypatch.chdir, tmp_path)  # the length of a socket's path is limited
+    active, runner = await asyncio.to_thread(serve, echo), web.ServerRunner(web.Server(handle))
+    with pytest.raises(StoreError, match=r"unix://proxy cannot be reached: .*No such file"):
+        await asyncio.to_thread(round_trip, "unix://proxy")
+    await runner.setup()
+    await web.UnixSite(runner, "proxy").start()
+    assert await asyncio.to_thread(round_trip, "unix://proxy") == ROOT_KEY
+    await runner.cleanup()
+    with pytest.raises(InvalidRequest, match="address must be"):
+        VaultClient("unix://proxy", "t")
 
 
 def renewable(seconds):
