@@ -2,13 +2,9 @@
 
 from __future__ import annotations
 
-import hashlib
-import os
 from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
-
-import orjson
 
 from ...framework import Response
 from ...framework.clock import rfc3339
@@ -34,6 +30,7 @@ from . import jsonx
 from .hashing import Hash, Hasher, hash_values, no_hash
 from .options import Options
 from .record import Entries, Frame
+from .response_cache import MAX_DATA_BYTES, ResponseCache
 
 if TYPE_CHECKING:
     from ..access.policy import Decision
@@ -47,8 +44,6 @@ _TIME_PREFIX: Final = b'{"time":"'
 _REQUEST_TEMPLATE: Final = b'","type":"request","auth":%b,"request":'
 _RESPONSE_TEMPLATE: Final = b'","type":"response","auth":%b,"request":'
 _FRAME_CACHE_SIZE: Final = 4096
-_RESPONSE_CACHE_SIZE: Final = 2048
-_MAX_CACHED_RESPONSE_BYTES: Final = 2048  # larger response data is not cached
 _SECRET_METADATA: Final = frozenset({"oauth2_access_token", "oauth2_id_token", "oauth2_refresh_token"})
 _ERROR_LABELS: Final = (
     (NotFound, ""),
@@ -106,8 +101,7 @@ class Formatter:
         self.is_xml = style.lower() == "jsonx"
         self._is_plain = self._filter is None and not self._exclusions and not prefix and not self.is_xml
         self._frames: dict[tuple[int, int, tuple[int, str] | None, str], Frame] = {}
-        self._response_cache: dict[bytes, bytes] = {}
-        self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
+        self._response_cache = ResponseCache(self._hash)
 
     def format_entries(self, record: Record, now: bytes) -> Entries:
         """Format the request entry and the response entry of a record.
@@ -348,29 +342,10 @@ class Formatter:
             text = text or dumps_lossy(data)
             if self._hash is no_hash:
                 return text
-            if len(text) <= _MAX_CACHED_RESPONSE_BYTES and record.op == "read":
-                return self._hash_data_cached(text, data, stored)
+            if len(text) <= MAX_DATA_BYTES and record.op in ("read", "list", "scan"):
+                return self._response_cache.hashed_json(text, data, stored)
         hashed = hash_values(data, self._hash, keys, from_client=stored, is_small=bool(record.data_json))
         return dumps_lossy(hashed)
-
-    def _hash_data_cached(self, text: bytes, data: Any, stored: bool) -> bytes:
-        """Return the hashed JSON for ``data``, whose plain JSON is ``text``.
-
-        Results are cached, because most reads repeat earlier ones. The cache key is a digest, so that the cache
-        contains no secrets.
-        """
-        hasher = self._digest.copy()
-        if stored or type(data) is orjson.Fragment:
-            hasher.update(b"stored")
-        hasher.update(text)
-        digest = hasher.digest()
-        hashed_json = self._response_cache.get(digest)
-        if hashed_json is None:
-            hashed_json = dumps_lossy(hash_values(data, self._hash, from_client=stored))
-            if len(self._response_cache) >= _RESPONSE_CACHE_SIZE:
-                self._response_cache.clear()
-            self._response_cache[digest] = hashed_json
-        return hashed_json
 
     def _response_auth(self, record: Record, auth: Mapping[str, Any]) -> dict[str, Any]:
         """Build the audit form of the token that a response returns. ``auth`` is in wire format."""

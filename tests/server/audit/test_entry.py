@@ -127,6 +127,14 @@ async def test_a_created_token_is_hashed_in_the_response(audited):
     assert token not in audited.text()
 
 
+async def test_a_repeated_list_is_recorded_with_its_current_keys(audited):
+    await audited.enable()
+    for keys in (["a"], ["a"], ["a", "b"]):
+        await audited.server.call("update", f"kv-v1/{keys[-1]}", {"k": "v"})
+        await audited.server.call("list", "kv-v1")
+        assert audited.last()["response"]["data"] == {"keys": [hashed(audited, key) for key in keys]}
+
+
 async def test_lists_can_be_counted_instead_of_shown(audited):
     await audited.enable(elide_list_responses="true")
     await audited.server.call("update", "kv-v1/a", {"k": "v"})
