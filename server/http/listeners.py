@@ -330,18 +330,17 @@ async def peek_first_byte(connection: socket.socket) -> int:
     """Wait for the client's first byte and return it without consuming it. Raises EOFError if the client
     disconnects.
     """
-    loop, ready = asyncio.get_running_loop(), asyncio.Event()
-    loop.add_reader(connection, ready.set)
-    try:
-        while True:
+    while True:
+        with contextlib.suppress(BlockingIOError):
+            if not (data := connection.recv(1, socket.MSG_PEEK)):
+                raise EOFError("closed by the client")
+            return data[0]
+        loop, ready = asyncio.get_running_loop(), asyncio.Event()
+        loop.add_reader(connection, ready.set)
+        try:
             await ready.wait()
-            ready.clear()
-            with contextlib.suppress(BlockingIOError):
-                if not (data := connection.recv(1, socket.MSG_PEEK)):
-                    raise EOFError("closed by the client")
-                return data[0]
-    finally:
-        loop.remove_reader(connection)
+        finally:
+            loop.remove_reader(connection)
 
 
 async def peek_client_hello(connection: socket.socket) -> bytes:
