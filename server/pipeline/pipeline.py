@@ -18,7 +18,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, Final, NoReturn
 
-from ...framework import Auth, Lease, Params, Response, View
+from ...framework import Params, Response, View
 from ...framework.errors import (
     CaveauError,
     DamagedEntry,
@@ -26,7 +26,6 @@ from ...framework.errors import (
     InvalidRequest,
     LoginRefused,
     MultipleErrors,
-    NeedsLeader,
     NotFound,
     PermissionDenied,
     ServiceUnreachable,
@@ -36,9 +35,7 @@ from ...framework.errors import (
     UnsupportedPath,
     forget_traceback,
 )
-from ...framework.messages import Advice
 from ...framework.metrics import Timing
-from ...framework.toolkit.limits import min_limit
 from ...framework.trials import wants_advice
 from ...storage.store import Transaction
 from ...storage.transaction import begin_revocation
@@ -51,7 +48,6 @@ from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
     WRAPPING_POLICY,
     WRAPPING_TOKEN_PATHS,
-    has_content,
     invalid_token_error,
 )
 from ..audit import Broker
@@ -66,10 +62,10 @@ from .authorization import (
     authorize,
     authorize_without_body,
     error_without_route,
-    filter_keys,
     load_policies,
 )
 from .call import WRITES, Call, Restart, new_call
+from .completion import complete_response
 from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
 from .help import is_public, serve_help
@@ -290,7 +286,7 @@ class Pipeline:
             warnings = [*warnings, *await missing_policies(call.tenant, req, params)]
 
         # 10. Token, lease and wrapping
-        return await self._complete_response(req, call, decision, result, warnings)
+        return await complete_response(self._namespaces, req, call, decision, result, warnings)
 
     async def _check_policies(
         self, req: CoreRequest, call: Call, started_at: float
@@ -339,59 +335,6 @@ class Pipeline:
     def _create_route_timing(self, mount: Mount, op: str) -> Timing:
         name = f"route.{op}.{mount.point.replace('/', '-')}"
         return mount.timings.setdefault(op, self._namespaces.metrics.timing(name))
-
-    async def _complete_response(
-        self, req: CoreRequest, call: Call, decision: Decision | None, result: Any, warnings: list[str]
-    ) -> Response:
-        """Turn a handler's result into the client's response. ``warnings`` are those about the parameters."""
-        response = result if isinstance(result, Response) else Response(data=result)
-        if call.needs_token and response.status in (0, 200):  # Vault sets it in no other response
-            response.mount_type = call.mount.entry.type
-        if type(response.auth) is Auth:
-            if call.needs_token or call.mount.entry.table != "auth" or not call.verifies_credentials:
-                raise CaveauError(
-                    f"the engine at {call.mount.point} returned an auth block in its response, which is allowed only "
-                    "on the login path of an auth method"
-                )
-            await call.tenant.entity_logins.log_in(req, response)
-        if response.lease is not None:
-            await self._issue_lease(req, call, response.lease, response)
-        if decision is not None and decision.filter_path:
-            await filter_keys(req, decision.filter_path, response)
-        if call.route.op in ("update", "patch") and call.needs_token and call.mount.entry.table == "auth":
-            warnings = [*warnings, *call.tenant.hooks.webhook_advice(req)]
-        if warnings and (result is not None or req.op != "delete"):
-            response.warnings = [*warnings, *response.warnings]
-        if response.warnings and not wants_advice(call.request.headers):
-            response.warnings = [warning for warning in response.warnings if not isinstance(warning, Advice)]
-        if (call.request.wrap_ttl or response.wrap_ttl) and call.supports_wrapping and has_content(response):
-            return await self._wrap(req, call, response)
-        return response
-
-    async def _issue_lease(self, req: CoreRequest, call: Call, lease: Lease, response: Response) -> None:
-        """Store the lease that an engine returned, and add its ID and TTL to the response."""
-        leases, mount = call.tenant.leases, call.tenant.router.current(call.mount)
-        leases.assign_id(mount, call.path, lease)
-        if call.route.external:
-            call.external_lease = lease
-        await call.tenant.quota_enforcer.enforce_lease_quota(req)
-        lifetime = await leases.issue(root_view(req), mount, lease, req.token)
-        req.on_commit(partial(leases.changed, "issue", lease.id))
-        response.lease_id, response.renewable, response.lease_duration = lease.id, lease.renewable, lifetime.ttl
-        response.warnings = [*response.warnings, *lifetime.warnings]
-
-    async def _wrap(self, req: CoreRequest, call: Call, response: Response) -> Response:
-        """Store ``response`` and return one with a wrapping token for it. Raises NeedsLeader on a standby."""
-        if not self._namespaces.active:
-            raise NeedsLeader
-        request = call.request
-        ttl = min_limit(request.wrap_ttl or 0, response.wrap_ttl)
-        # Anyone can get a wrapping token from an unauthenticated route. A token with a use limit does not make the
-        # caller authenticated there, because such a route does not count its uses.
-        public = not (call.needs_token or response.auth) and (req.token is None or bool(req.token.num_uses))
-        return await call.tenant.wrapping.wrap(
-            root_view(req), response, request.requested_path, ttl, request.id, public=public
-        )
 
     # Requests that do not reach an engine
 
