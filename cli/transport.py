@@ -246,6 +246,8 @@ def _encode_headers(headers: Headers) -> Mapping[str, str]:
         for text in (value,) if isinstance(value, str) else value:
             # http.client encodes as Latin-1, which restores the UTF-8 bytes
             lines[name] = text.encode().decode("latin-1")
+    if "User-Agent" not in lines:  # some firewalls block requests without one
+        lines["User-Agent"] = "caveau"
     return cast(Mapping[str, str], lines)
 
 

@@ -201,6 +201,7 @@ class Upstream:
         )
         request_headers.update(self._proxy_headers)
         request_headers.setdefault("X-Vault-Request", "true")
+        request_headers.setdefault("User-Agent", "caveau")  # some firewalls block requests without one
         if token:
             request_headers["X-Vault-Token"] = token
         for attempt in range(attempts):

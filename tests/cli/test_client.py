@@ -36,6 +36,7 @@ def test_headers_of_a_request(monkeypatch: pytest.MonkeyPatch) -> None:
     with serving(StubResponse(200, {"data": {}})) as stub:
         client(stub, "-ns=/a/b/", "-mfa=m:1", "-mfa=n:2", "-wrap-ttl=1m", "-header=X-A=b", "-policy-override").read("x")
         headers = stub.requests[0].headers
+    assert headers["user-agent"] == "caveau"
     assert {name: headers[name] for name in headers if name.startswith("x-")} == {
         "x-vault-request": "true", "x-vault-token": "hvs.t", "x-vault-namespace": "a/b/", "x-vault-mfa": "m:1\nn:2",
         "x-vault-wrap-ttl": "1m0s", "x-a": "b", "x-vault-policy-override": "true",
