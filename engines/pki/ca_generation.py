@@ -17,7 +17,7 @@ from ...framework.wire import LIMITS, SECONDS
 from ..external_keys import public_key
 from . import certificate_builder, constraints, signature_algorithms, subject, x509_extensions
 from .authorities import DEFAULT, Authorities, Issuer, Key, new_key
-from .fields import FormatFields, KeyFields, LifetimeFields, NameFields, SignatureFields, SubjectFields, UsageFields
+from .fields import KeyFields, LifetimeFields, NameFields, SignatureFields, SubjectFields, UsageFields
 from .issuance import IssuanceBase
 from .keypairs import check_key, generate
 from .lifetimes import Lifetime, compute_validity
@@ -36,7 +36,7 @@ _NAME_PATTERN = re.compile(r"\w(?:[\w.-]*\w)?", re.ASCII)
 _MAX_NAME_LENGTH = 255
 
 
-class AuthorityFields(NameFields, LifetimeFields, SubjectFields, SignatureFields, FormatFields):
+class AuthorityFields(NameFields, LifetimeFields, SubjectFields, SignatureFields):
     """Parameters for a CA certificate, or for a request for one."""
 
     not_before_duration: Annotated[

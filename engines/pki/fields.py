@@ -54,6 +54,25 @@ class FormatFields(Params):
     ] = "der"
 
 
+class CertificateFormatFields(FormatFields):
+    """Unlike a CSR, a certificate can also be returned in a PKCS #12 archive."""
+
+    format: Annotated[
+        str,
+        Field(
+            "Format: pem, der (in base64), pem_bundle (private key, certificate and chain together), or pkcs12_bundle "
+            "(the same as a PKCS #12 archive, in base64)."
+        ),
+    ] = "pem"
+    pkcs12_password: Annotated[str, Field("Password of a pkcs12_bundle.", sensitive=True)] = "changeit"
+    pkcs12_encoder: Annotated[
+        str,
+        Field(
+            "Encryption of a pkcs12_bundle: modern2026 or modern2023 (AES-256), or legacy (3DES, for older devices)."
+        ),
+    ] = "modern2026"
+
+
 class SubjectFields(Params):
     """Other parts of the subject, for requests without a role."""
 

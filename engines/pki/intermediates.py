@@ -23,13 +23,13 @@ from .ca_generation import (
     ca_request_warnings,
 )
 from .certificate_builder import CertificateTemplate
-from .fields import KeyFields, PathIssuer
+from .fields import CertificateFormatFields, FormatFields, KeyFields, PathIssuer
 from .lifetimes import Lifetime, limit_to_issuer_expiry
 from .signature_algorithms import algorithm
 from .x509_extensions import key_usage, usage_names
 
 
-class RequestFields(AuthorityFields, KeyFields):
+class RequestFields(AuthorityFields, FormatFields, KeyFields):
     add_basic_constraints: Annotated[
         bool, Field("Add basic constraints with CA:TRUE to the signing request, as some CAs require.")
     ] = False
@@ -46,7 +46,7 @@ class CrossSigned(RequestFields):
     exported: Annotated[str, Field("Ignored. The key is always an existing one of this mount.")] = "existing"
 
 
-class SignIntermediateParams(AuthorityFields, ConstraintFields, PathIssuer):
+class SignIntermediateParams(AuthorityFields, CertificateFormatFields, ConstraintFields, PathIssuer):
     csr: Annotated[str, Field("The certificate signing request, in PEM.")] = ""
     use_csr_values: Annotated[bool, Field(
         "Take the subject and the extensions from the signing request. Limits in parameters have priority.",
@@ -116,6 +116,7 @@ class IntermediateRoutes(CaGenerationBase):
         issued = await self.sign_template(req.storage, authorities, issuer, template, p.signature_bits, pss=p.use_pss)
         self.store_certificate(req.storage, issued.serial, issued.der)
         data = responses.issued_certificate_data(issued, p.format, {})
+        data |= await responses.archive_data(p, None, issued.der, *(each.der for each in issued.issuers))
         del data["not_before"]
         data["ca_chain"] = [responses.format_certificate(issued.der, p.format), *data["ca_chain"]]
         warnings += [*await self.url_warnings(req.storage), *ca_request_warnings(p)]
@@ -128,7 +129,7 @@ class IntermediateRoutes(CaGenerationBase):
 
     async def _generate_csr(self, req: Request, p: RequestFields, exported: str) -> Response:
         """Generate or look up a key, and return the response with a CSR for an intermediate CA certificate."""
-        responses.check_format(p.format)
+        responses.check_format(p.format, is_csr=True)
         authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
         subject, names = build_ca_subject(p, authorities.subjects(key))
         extensions = [*names]

@@ -10,9 +10,9 @@ from ...framework.messages import Lease, Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
 from . import pem, responses
-from .fields import FormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
+from .fields import CertificateFormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
 from .issuance import IssuanceBase, IssuedCertificate
-from .keypairs import PublicKey, generate
+from .keypairs import PrivateKey, PublicKey, generate
 from .names import Names, requested_names
 from .role_fields import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
 
@@ -23,7 +23,7 @@ class RolePathParams(PathIssuer):
     role: Annotated[str, Field("Name of the role.")]
 
 
-class Leaf(NameFields, LifetimeFields, FormatFields, RolePathParams):
+class Leaf(NameFields, LifetimeFields, CertificateFormatFields, RolePathParams):
     user_ids: Annotated[list[str], Field("User ids of the subject.")] = field(default_factory=list)
     remove_roots_from_chain: Annotated[bool, Field("Leave self-signed certificates out of ca_chain.")] = False
 
@@ -71,8 +71,7 @@ class IssueRoutes(IssuanceBase):
         names = requested_names(p)
         private = await generate(type_, bits)
         issued = await self._sign_leaf(req, p, role, names, private.public_key())
-        key = responses.private_key_data(private, p.format, p.private_key_format)
-        return self._leaf_response(issued, p, role, key, warnings)
+        return await self._leaf_response(issued, p, role, private, warnings)
 
     @update("sign/{role}", "issuer/{issuer_ref}/sign/{role}")
     async def sign_csr(self, req: Request, p: Sign) -> Response:
@@ -84,7 +83,7 @@ class IssueRoutes(IssuanceBase):
         if csr.has_basic_constraints:
             warnings.append("specified CSR contained a Basic Constraints extension that was ignored during issuance")
         issued = await self._sign_leaf(req, p, role, names, csr.key)
-        return self._leaf_response(issued, p, role, {}, warnings)
+        return await self._leaf_response(issued, p, role, None, warnings)
 
     @update("sign-verbatim[/{role}]", "issuer/{issuer_ref}/sign-verbatim[/{role}]")
     async def sign_as_it_is(self, req: Request, p: Verbatim) -> Response:
@@ -104,7 +103,7 @@ class IssueRoutes(IssuanceBase):
         if csr.has_basic_constraints:
             warnings.append("specified CSR contained a Basic Constraints extension that was ignored during issuance")
         issued = await self.sign_verbatim(req.storage, csr, requested_names(p), role, issuer_ref, p)
-        return self._leaf_response(issued, p, role, {}, warnings)
+        return await self._leaf_response(issued, p, role, None, warnings)
 
     @revoke("certificate")
     async def revoke_leased_certificate(self, req: Request, lease: Lease) -> None:
@@ -133,11 +132,14 @@ class IssueRoutes(IssuanceBase):
             exclude_common_name=p.exclude_cn_from_sans,
         )
 
-    def _leaf_response(
-        self, issued: IssuedCertificate, p: Leaf, role: RoleFields, key: dict[str, str], warnings: list[str]
+    async def _leaf_response(
+        self, issued: IssuedCertificate, p: Leaf, role: RoleFields, private: PrivateKey | None, warnings: list[str]
     ) -> Response:
         """Build the response for an issued certificate, with a lease if the role has ``generate_lease``."""
+        key = responses.private_key_data(private, p.format, p.private_key_format) if private else {}
         data = responses.issued_certificate_data(issued, p.format, key, without_roots=p.remove_roots_from_chain)
+        issuers = (issuer.der for issuer in issued.issuers if not (p.remove_roots_from_chain and issuer.self_signed))
+        data |= await responses.archive_data(p, private, issued.der, *issuers)
         data["authority_key_id"] = issued.issuer.key_identifier.hex(":")
         lease = None
         if role.generate_lease and not role.no_store:

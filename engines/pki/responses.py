@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 from typing import Any
 
@@ -9,14 +10,26 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
 from . import pem
+from .fields import CertificateFormatFields
 from .issuance import IssuedCertificate
 from .keypairs import PrivateKey, encode_private_key, key_type_and_bits
 
 
-def check_format(name: str) -> None:
+def check_format(name: str, *, is_csr: bool = False) -> None:
     """Raise InvalidRequest if ``name`` is not a known format."""
-    if name not in ("pem", "der", "pem_bundle"):
+    if name == "jks_bundle" and not is_csr:
+        raise InvalidRequest("the format jks_bundle is not supported: use pkcs12_bundle, which Java also reads")
+    if name not in ("pem", "der", "pem_bundle") and (is_csr or name != "pkcs12_bundle"):
         raise InvalidRequest('the "format" path parameter must be "pem", "der", or "pem_bundle"')
+
+
+async def archive_data(p: CertificateFormatFields, private: PrivateKey | None, *chain: bytes) -> dict[str, str]:
+    """Return the field that ``format=pkcs12_bundle`` replaces, if it was requested. The other fields stay in PEM."""
+    if p.format != "pkcs12_bundle":
+        return {}
+    from . import pkcs12
+
+    return {"certificate": await asyncio.to_thread(pkcs12.encode, p, private, chain)}
 
 
 def format_certificate(der: bytes, form: str) -> str:

@@ -25,7 +25,7 @@ from .ca_generation import (
     check_name,
 )
 from .certificate_builder import CertificateTemplate
-from .fields import KeyFields, PathIssuer
+from .fields import CertificateFormatFields, KeyFields, PathIssuer
 from .intermediates import subordinate_path_length
 from .issuers import describe_default_issuer, set_default
 from .keypairs import check_key
@@ -34,7 +34,7 @@ from .signature_algorithms import algorithm
 from .store import new_id
 
 
-class Root(ExportedParams, AuthorityFields, ConstraintFields, KeyFields):
+class Root(ExportedParams, AuthorityFields, CertificateFormatFields, ConstraintFields, KeyFields):
     issuer_name: Annotated[str, Field("Name of the new issuer.")] = ""
 
 
@@ -178,6 +178,7 @@ class RootRoutes(CaGenerationBase):
             "expiration": int(issuer.expires_at), "issuer_id": issuer.id, "issuer_name": name, "issuing_ca": text,
             "key_id": key.id, "key_name": key.name, "serial_number": issuer.serial, **private,
         }  # fmt: skip
+        data |= await responses.archive_data(p, key.private if private else None, issuer.der)
         warnings += [*await self.url_warnings(req.storage), *ca_request_warnings(p)]
         if p.max_path_length == 0:
             warnings.append(
