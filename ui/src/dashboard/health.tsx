@@ -88,13 +88,19 @@ async function checkAudit(): Promise<HealthCheck | null> {
   };
 }
 
+const NOTIFICATION_FAILURES: Record<string, string> = {
+  notification: "The last attempt to send failed",
+  notification_url: "A URL is unusable",
+  heartbeat: "The last heartbeat failed",
+};
+
 /** Report whether the server sends notifications. Null if the token may not read its problems. */
 async function checkNotifications(problems: Problem[]): Promise<HealthCheck | null> {
   const status = await nullOnClientError(get<{ notifications: boolean; heartbeat: boolean }>("sys/problems"));
   if (!status) return null;
   const check = { icon: Bell, name: "Notifications" };
-  if (problems.some(({ kind }) => kind === "notification"))
-    return { ...check, subtitle: "The last attempt to send failed", state: "failing", kind: "bad" };
+  const failure = problems.map(({ kind }) => NOTIFICATION_FAILURES[kind]).find(Boolean);
+  if (failure) return { ...check, subtitle: failure, state: "failing", kind: "bad" };
   if (status.notifications) {
     const subtitle = `You are told about problems${status.heartbeat ? ", and a heartbeat is sent" : ""}`;
     return { ...check, subtitle, state: "on", kind: "good" };

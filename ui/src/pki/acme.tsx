@@ -16,6 +16,7 @@ import { Snippet } from "../components/snippet";
 import { CA_FILE, useServerAccess } from "../guides/server-access";
 import { session } from "../session";
 import { useAllowedAddresses } from "./acme-addresses";
+import { DEVICE_ROLE } from "./ca-api";
 
 interface AcmeConfig {
   enabled: boolean;
@@ -144,7 +145,7 @@ interface EnableProps {
 
 function EnableAcmeForm({ roles, saved, action }: EnableProps): JSX.Element {
   const [addresses, fields] = useAllowedAddresses(saved);
-  const [role, setRole] = useState(roles[0] ?? "");
+  const [role, setRole] = useState(roles.find((name) => name !== DEVICE_ROLE) ?? roles[0] ?? "");
   return (
     <Form submitLabel="Enable ACME" secondary action={() => action(role, addresses)}>
       <Select label="Role" value={role} options={roles.map((name) => [name, name])} onValueChange={setRole} />

@@ -1,6 +1,6 @@
 // API calls for the issuers and roles of a PKI mount.
 
-import { encodePath, get, listKeys, listWithInfo, post, save } from "../api";
+import { encodePath, get, listKeys, listWithInfo, nullOnClientError, post, save } from "../api";
 import { listMounts } from "../engines/mounts";
 import { requireAbsent } from "../guides/changes";
 import { listCertificates } from "./certificates-api";
@@ -41,6 +41,9 @@ export interface PkiRole {
   allowed_domains: string[];
   allow_any_name: boolean;
   allow_ip_sans: boolean;
+  allow_subdomains: boolean;
+  client_flag: boolean;
+  server_flag: boolean;
   key_type: string;
   max_ttl: number;
 }
@@ -52,6 +55,26 @@ export async function listRoles(mount: string): Promise<PkiRole[]> {
     name,
   });
   return Promise.all((await listKeys(path)).map(readRole));
+}
+
+/** The default name of the role for client certificates. */
+export const DEVICE_ROLE = "devices";
+
+export interface RoleSummary {
+  name: string;
+  /** Whether it issues only client certificates. */
+  isForDevices: boolean;
+  /** A domain whose subdomains it allows. */
+  domain?: string;
+}
+
+/** Describe a role. If the token cannot read it, only its name tells what it is for. */
+export async function summarizeRole(mount: string, name: string, mayRead: boolean): Promise<RoleSummary> {
+  const role =
+    mayRead && (await nullOnClientError(get<PkiRole>(`${encodePath(mount)}roles/${encodeURIComponent(name)}`)));
+  if (!role) return { name, isForDevices: name === DEVICE_ROLE };
+  const domain = role.allow_subdomains ? role.allowed_domains.find((each) => !/[*{]/.test(each)) : undefined;
+  return { name, isForDevices: role.client_flag && !role.server_flag, domain };
 }
 
 export interface RootCaOptions {
@@ -71,6 +94,8 @@ export async function createRootCa({ mount, name, domains, ttl }: RootCaOptions)
   }
   const settings = {
     common_name: name,
+    // A one-word name would become a SAN outside the CA's own name constraints, which Go-based proxies can reject.
+    exclude_cn_from_sans: true,
     key_type: "ec",
     ttl,
     // The server may need a certificate for localhost from its own CA.
@@ -84,15 +109,24 @@ export interface RoleSettings {
   domains: string[];
   allowIpSans: boolean;
   keyType: string;
+  isForDevices?: boolean;
   /** Such as 90d. Empty for the mount's maximum. */
   ttl: string;
 }
+
+// A request cannot choose its OU, so a proxy can use it to tell devices from the servers of the same CA.
+const DEVICE_ROLE_SETTINGS = {
+  server_flag: false,
+  ou: ["devices"],
+  allow_localhost: false,
+  allow_wildcard_certificates: false,
+};
 
 /** Create a role or, if `existing` is given, update these settings and keep its others. */
 export async function writeRole(
   mount: string,
   name: string,
-  { domains, allowIpSans, keyType, ttl }: RoleSettings,
+  { domains, allowIpSans, keyType, ttl, isForDevices }: RoleSettings,
   existing?: PkiRole,
 ): Promise<void> {
   const path = `${encodePath(mount)}roles/${encodeURIComponent(name)}`;
@@ -100,6 +134,7 @@ export async function writeRole(
   await post(path, {
     ...(existing ?? { allow_bare_domains: true, allow_subdomains: true, ttl }),
     ...(keyType === existing?.key_type ? {} : { key_type: keyType, key_bits: 0 }),
+    ...(isForDevices ? DEVICE_ROLE_SETTINGS : {}),
     allowed_domains: domains,
     allow_ip_sans: allowIpSans,
     max_ttl: ttl,

@@ -1,4 +1,4 @@
-import { BadgeCheck, Ban, Download, Plus } from "lucide-preact";
+import { BadgeCheck, Ban, Download, Plus, Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { encodePath, get, hasStatus, listKeys, listWithInfo, nullOnClientError, post } from "../api";
@@ -20,7 +20,9 @@ import { secondsUntil } from "../format";
 import { fetchServerSerials } from "../identity/trust-notice";
 import { routeHref } from "../router";
 import { session } from "../session";
+import { DEVICE_ROLE, summarizeRole } from "./ca-api";
 import { type Certificate, listCertificates } from "./certificates-api";
+import { DeviceCertificateForm } from "./device-certificate";
 import { NewCertificateForm } from "./new-certificate";
 import { PkiSetupWizard } from "./setup-wizard";
 
@@ -41,7 +43,12 @@ async function fetchMountOverview(mount: string) {
       if (hasStatus(error, 403)) return error;
       throw error;
     }),
-    fetchCapabilities(`${mount}revoke`, `${mount}roles/new`, `${mount}root/generate/internal`),
+    fetchCapabilities(
+      `${mount}revoke`,
+      `${mount}roles/new`,
+      `${mount}root/generate/internal`,
+      `${mount}issue/${DEVICE_ROLE}`,
+    ),
     nullOnClientError(listWithInfo<{ serial_number: string }>(`${path}issuers`)),
     nullOnClientError(listKeys(`${path}roles`)),
     session.namespace ? [] : fetchServerSerials(mount),
@@ -52,6 +59,10 @@ async function fetchMountOverview(mount: string) {
     : () => false;
   const usableRoles = roles.filter((role) => mayIssue(`${mount}issue/${role}`, "update"));
   if (listResult instanceof Error && !usableRoles.length) throw listResult;
+  const mayReadRole = await fetchCapabilities(...usableRoles.map((role) => `${mount}roles/${role}`));
+  const summaries = await Promise.all(
+    usableRoles.map((role) => summarizeRole(mount, role, mayReadRole(`${mount}roles/${role}`, "read"))),
+  );
   const certificates = listResult instanceof Error ? null : listResult;
   const issuerSerials = Object.values(issuers?.key_info ?? {}).map((issuer) => issuer.serial_number);
   return {
@@ -60,7 +71,11 @@ async function fetchMountOverview(mount: string) {
     certificates: (certificates ?? []).filter(({ serial }) => !issuerSerials.includes(serial)),
     mayList: certificates !== null,
     mayRevoke: may(`${mount}revoke`, "update"),
-    roles: usableRoles,
+    // The first one is the default for a server's certificate.
+    roles: summaries.sort((a, b) => Number(a.isForDevices) - Number(b.isForDevices)),
+    mayIssueForDevices:
+      summaries.some(({ isForDevices }) => isForDevices) ||
+      (may(`${mount}roles/new`, "create") && may(`${mount}issue/${DEVICE_ROLE}`, "update")),
     /** Whether an issuer or a role is missing and the user may create it. */
     incomplete:
       (issuers?.keys.length === 0 && may(`${mount}root/generate/internal`, "update")) ||
@@ -85,7 +100,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   };
   return (
     <QueryResult query={query}>
-      {({ isOwn, certificates, mayList, mayRevoke, roles, incomplete }) => {
+      {({ isOwn, certificates, mayList, mayRevoke, roles, mayIssueForDevices, incomplete }) => {
         const visible = showInactive
           ? certificates
           : certificates.filter((certificate) => !isRevokedOrExpired(certificate));
@@ -97,10 +112,22 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                 <a class="button" href={routeHref("authority", mount)}>
                   CA and roles
                 </a>
+                {mayIssueForDevices && !incomplete ? (
+                  <DialogButton label="New device certificate" icon={Smartphone}>
+                    {(close) => (
+                      <DeviceCertificateForm mount={mount} roles={roles} onChanged={query.reload} onDone={close} />
+                    )}
+                  </DialogButton>
+                ) : null}
                 {roles.length ? (
                   <DialogButton label="New certificate" icon={Plus} kind="main">
                     {(close) => (
-                      <NewCertificateForm mount={mount} roles={roles} onCreated={query.reload} onDone={close} />
+                      <NewCertificateForm
+                        mount={mount}
+                        roles={roles.map(({ name }) => name)}
+                        onCreated={query.reload}
+                        onDone={close}
+                      />
                     )}
                   </DialogButton>
                 ) : null}

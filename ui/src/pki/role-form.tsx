@@ -5,7 +5,7 @@ import { Collapsible } from "../components/collapsible";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
-import { formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
+import { DEVICE_ROLE, formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
 import { fetchPermittedDomains, isPermitted } from "./name-constraints";
 
@@ -19,15 +19,17 @@ interface Props {
   /** The role to edit. Omit it to create one. */
   role?: PkiRole;
   domain?: string;
+  /** Create a role that issues only client certificates. */
+  isForDevices?: boolean;
   onSaved: () => void;
 }
 
 /** Renders the form that creates or edits a PKI role. */
-export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Element {
-  const [name, setName] = useState(role?.name ?? "servers");
+export function RoleForm({ mount, role, domain = "", isForDevices, onSaved }: Props): JSX.Element {
+  const [name, setName] = useState(role?.name ?? (isForDevices ? DEVICE_ROLE : "servers"));
   const [allowedDomains, setAllowedDomains] = useState(role?.allowed_domains.join(", ") ?? domain);
   const [ttl, setTtl] = useState(role ? formatTtl(role.max_ttl) : "365d");
-  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? true);
+  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? !isForDevices);
   const [keyType, setKeyType] = useState(role?.key_type ?? "ec");
   const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
   const save = async (): Promise<void> => {
@@ -36,7 +38,7 @@ export function RoleForm({ mount, role, domain = "", onSaved }: Props): JSX.Elem
     const outside = domains.find((each) => !isPermitted(each, permitted) && !isPermitted(`host.${each}`, permitted));
     setForbidden(outside ? { domain: outside, permitted } : null);
     if (outside) return;
-    await writeRole(mount, name, { domains, allowIpSans, keyType, ttl }, role);
+    await writeRole(mount, name, { domains, allowIpSans, keyType, ttl, isForDevices }, role);
     onSaved();
   };
   const keyOptions = KEY_TYPES.some(([type]) => type === keyType)
