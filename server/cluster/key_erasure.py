@@ -9,10 +9,10 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
+from contextlib import suppress
 from functools import partial
 
 from ...framework.host.files import write_private
-from ...framework.host.paths import exists
 from ...storage.barrier import HANDOVER, Barrier
 from ...storage.raft.log.raft_log import RaftLog
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine
@@ -46,7 +46,9 @@ class KeyErasure:
         self._finished_for = root_key_hash
 
     def _is_marked(self, rekey_id: bytes) -> bool:
-        return exists(self._marker) and self._marker.read_bytes() == rekey_id
+        with suppress(OSError):  # repeating the erasure does no harm, and replaces an unreadable marker
+            return self._marker.read_bytes() == rekey_id
+        return False
 
     def _erase(self, rekey_id: bytes, state: SqliteStateMachine, log: RaftLog) -> bool:
         retention = self._engine.retention

@@ -3,13 +3,18 @@
 from __future__ import annotations
 
 import datetime
+import hashlib
+import logging
+import os
+import ssl
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Self
 
 from cryptography import x509
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.serialization import Encoding
+from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from ....framework.clock import system_datetime
@@ -18,10 +23,14 @@ from ....framework.records import record_class
 from ....framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ...config import ConfigError, ListenerConfig
 
+_log = logging.getLogger("caveau.server.certificates.renewer")
+
+_CHECKSUM_PREFIX = b"sha256: "
 _SOURCE_PREFIX = b"tls_acme_ca_directory: "
 _TEMPORARY_COMMON_NAME = "Caveau temporary certificate"
 _RENEW_AFTER = 2 / 3  # fraction of the certificate's lifetime
 _MAX_COMMON_NAME_LENGTH = 64
+_EXTENSION_ERRORS = x509.DuplicateExtension, x509.UnsupportedGeneralNameType
 _YEAR = datetime.timedelta(days=365)
 
 
@@ -31,12 +40,30 @@ class CertificatePair:
 
     @classmethod
     def read(cls, path: str) -> Self | None:
-        """Read the pair in a file. Returns None if there is no usable one."""
+        """Read a file, which need not have the key. Returns None if it has no certificate."""
         try:
             pair = cls(Path(path).read_bytes())
             return pair if pair.certificate else None
-        except (OSError, ValueError):
+        except (OSError, ValueError, x509.InvalidVersion):
             return None
+
+    @classmethod
+    def read_intact(cls, path: str) -> Self | None:
+        """Like ``read``, but also returns None if the file is damaged or a listener could not use it."""
+        if (pair := cls.read(path)) is None:
+            return None
+        content, has_checksum, _ = pair.pem.rpartition(b"\n" + _CHECKSUM_PREFIX)
+        if has_checksum:
+            return pair if pair.pem.startswith(_with_checksum(content + b"\n")) else None
+        # An earlier release or an operator has written the file. OpenSSL alone is not enough, because it compares the
+        # certificate only with the copy of the public key that is stored next to the private one.
+        try:
+            ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(path, password=b"")
+            load_pem_private_key(pair.pem, None)
+            _ = pair.certificate.extensions, pair.certificate.issuer  # these are parsed on first use
+        except (OSError, ValueError, TypeError, KeyError, UnsupportedAlgorithm, *_EXTENSION_ERRORS):
+            return None
+        return pair
 
     @property
     def certificate(self) -> x509.Certificate:
@@ -86,6 +113,11 @@ def write(path: str | Path, pem: bytes) -> None:
     write_private(Path(path), pem)
 
 
+def _with_checksum(pem: bytes) -> bytes:
+    """Append a line that reveals damage even in the chain, which only clients could verify. PEM readers ignore it."""
+    return b"%s%s%s\n" % (pem, _CHECKSUM_PREFIX, hashlib.sha256(pem).hexdigest().encode())
+
+
 def _source_line(directory: str) -> bytes:
     """Return the first line of a pair's file, which records the ACME directory or mount that issued it."""
     return _SOURCE_PREFIX + directory.strip("/").encode()
@@ -114,14 +146,17 @@ class CertificateRequest:
         """
         if x509.load_pem_x509_certificate(chain.encode()).public_key() != self._key.public_key():
             raise ValueError("the certificate does not match the key in the signing request")
-        return CertificatePair(b"\n".join([_source_line(self._directory), chain.strip().encode(), key_pem(self._key)]))
+        parts = _source_line(self._directory), chain.strip().encode(), key_pem(self._key)
+        return CertificatePair(_with_checksum(b"\n".join(parts)))
 
 
 def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
     """Load a listener's certificate, or create and store a temporary one. Raises ConfigError if it cannot be
     written.
     """
-    if (pair := CertificatePair.read(listener.tls_cert_file)) is None:
+    if (pair := CertificatePair.read_intact(listener.tls_cert_file)) is None:
+        if os.path.lexists(listener.tls_cert_file):
+            _log.warning("%s is damaged or unreadable, and is replaced", listener.tls_cert_file)
         pair = _create_temporary_pair(listener.tls_acme_domains)
         try:
             write(listener.tls_cert_file, pair.pem)
@@ -141,4 +176,4 @@ def _create_temporary_pair(names: Sequence[str]) -> CertificatePair:
         .add_extension(alternative_names(names), critical=False)
         .sign(key, hashes.SHA256())
     )
-    return CertificatePair(certificate.public_bytes(Encoding.PEM) + key_pem(key))
+    return CertificatePair(_with_checksum(certificate.public_bytes(Encoding.PEM) + key_pem(key)))

@@ -10,6 +10,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -18,6 +19,7 @@ from ....framework.clients.http_client import HttpClient
 from ....framework.clock import rfc3339
 from ....framework.concurrency.tasks import wait_at_most
 from ....framework.errors import CaveauError
+from ....framework.host.files import UNREADABLE_ERRNOS
 from ....framework.tls.certificates import key_pem, new_key
 from ....framework.tls.trust import client_context, read_certificates
 from ...config import ConfigError, ListenerConfig
@@ -76,7 +78,7 @@ class CertificateRenewer:
             self._job.clear()
             self._names_job.clear()
             return _CHECK_INTERVAL_SECONDS
-        pair = await asyncio.to_thread(CertificatePair.read, config.tls_cert_file)
+        pair = await asyncio.to_thread(CertificatePair.read_intact, config.tls_cert_file)
         remote, tenant, directory = is_remote(config), self._server.tenant, config.tls_acme_ca_directory
         if not remote:
             async with self._lock:  # several listeners may use the same CA
@@ -174,8 +176,11 @@ def _load_account_key(config: ListenerConfig) -> EllipticCurvePrivateKey:
         key = load_pem_private_key(path.read_bytes(), None)
         if isinstance(key, EllipticCurvePrivateKey):
             return key
-    except (FileNotFoundError, ValueError):
+    except (FileNotFoundError, ValueError, UnsupportedAlgorithm):
         pass
+    except OSError as error:
+        if error.errno not in UNREADABLE_ERRNOS:
+            raise
     key = new_key()
     write(path, key_pem(key))
     return key

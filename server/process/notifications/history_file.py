@@ -5,6 +5,7 @@ from __future__ import annotations
 import fcntl
 import os
 import weakref
+from contextlib import suppress
 from pathlib import Path
 
 import orjson
@@ -38,7 +39,9 @@ class HistoryFile:
         self._descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW, 0o600)
         weakref.finalize(self, os.close, self._descriptor)
         fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-        self._content = os.read(self._descriptor, _FILE_BYTES)
+        self._content = b""
+        with suppress(OSError):  # the next ``save`` overwrites a bad block
+            self._content = os.read(self._descriptor, _FILE_BYTES)
 
     def load(self) -> History:
         """Return the stored history, or an empty one if the file is new or damaged."""

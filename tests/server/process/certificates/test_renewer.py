@@ -319,6 +319,19 @@ def test_a_broken_file_is_replaced(tmp_path):
         assert CertificatePair.read(settings.tls_cert_file) is not None
 
 
+@pytest.mark.parametrize("has_checksum", [True, False])
+def test_a_file_with_a_flipped_bit_is_replaced(tmp_path, has_checksum):
+    settings, file = config(tmp_path), tmp_path / "certificates/a.example.pem"
+    pem = load_or_create_pair(settings).pem
+    private_number = pem.index(b"PRIVATE KEY") + 68
+    offsets = range(0, private_number + 40, 37) if has_checksum else range(private_number, private_number + 40, 3)
+    file.write_bytes(pem := pem if has_checksum else pem.partition(b"sha256: ")[0])  # as 0.5.0 has written it
+    assert load_or_create_pair(settings).pem == pem
+    for offset in offsets:
+        file.write_bytes(damaged := pem[:offset] + bytes([pem[offset] ^ 0x20]) + pem[offset + 1 :])
+        assert damaged != load_or_create_pair(settings).pem == file.read_bytes()
+
+
 def test_an_unwritable_cache_directory_is_an_error(tmp_path):
     (tmp_path / "certificates").write_text("a file")
     with pytest.raises(ConfigError, match=r"f:1: .*set tls_acme_cache_path to a directory"):
