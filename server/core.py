@@ -281,11 +281,11 @@ class Core(Components):
             await self.timekeeper.open(store, active=active)
             await self.storage_monitor.report_replaced_files()
             await self.lost_writes.note_time_of_data(self.timekeeper.stored_time)
-            if self.raft is not None:
+            if self.lost_writes.needs_comparison:
                 from .maintenance.integrity.rollback import compare_with_snapshots
 
                 await compare_with_snapshots(
-                    self.raft.store, partial(read_cluster_id, store), self.lost_writes, self.timekeeper.stored_time,
+                    self.physical, partial(read_cluster_id, store), self.lost_writes, self.timekeeper.stored_time,
                     self.clock.time(),
                 )  # fmt: skip
             await namespaces.open()

@@ -19,7 +19,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from threading import Thread
 from time import perf_counter
-from typing import Self
+from typing import Any, Self
 
 import aiosqlite
 import orjson
@@ -66,6 +66,8 @@ _SIZES_SQL = f"SELECT k, {VALUE_SIZE} FROM kv WHERE k IN (SELECT value FROM json
 class SqliteStore:
     """A physical store in one SQLite file, which only one process at a time can use."""
 
+    is_only_copy = True
+
     def __init__(self, path: str | os.PathLike[str]) -> None:
         """Create a store at ``path``.
 
@@ -76,6 +78,10 @@ class SqliteStore:
         self.location = Location.of_sqlite(Path(path))
         self._path = self.location.path
         self._counter = CommitCounter(0, 0, 0)
+        self.index_at_start: int | None = None
+        """The number of commits when the store was opened, or None if it was empty."""
+        self.last_data_commit = 0
+        """No later commit has changed more than the seal's entries, as the counting of encryptions does."""
         self._unseal_copy = UnsealCopyFile(self.location.side_file(UNSEAL_COPY), SEAL_KEYS)
         self._lock: int | None = None
         self._has_crashed = False
@@ -104,6 +110,11 @@ class SqliteStore:
         """The file of the store, which may not exist yet."""
         return self._path
 
+    def index_of(self, meta: Mapping[str, Any]) -> int:
+        """Return the number of commits in a snapshot. Raises KeyError if it is from another store."""
+        commits: int = meta["commits"][str(self._counter.store)]
+        return commits
+
     async def open(self) -> None:
         """Lock and open the file, creating it if necessary. Raises StoreError."""
         try:
@@ -121,6 +132,7 @@ class SqliteStore:
             ):
                 await writer.execute(pragma)
             await self._load_counter()
+            self.index_at_start = self._counter.commits or None
             self._checkpoints = await CheckpointScheduler.open(self._path, writer, self._checkpoint_timing)
             self._checkpoints.run_exclusively = self._groups.run_exclusively
             self._table = await asyncio.to_thread(self._connect_reader)
@@ -298,6 +310,7 @@ class SqliteStore:
         assert self._writer is not None
         (row,) = await self._writer.execute_fetchall(READ_COUNTER)
         self._record_counter(CommitCounter(*row))
+        self.last_data_commit = self._counter.commits
 
     def _record_counter(self, counter: CommitCounter) -> None:
         assert self._lock is not None
@@ -311,6 +324,8 @@ class SqliteStore:
             await self._write(group)
             store, commits, kv_root = self._counter
             self._record_counter(CommitCounter(store, commits + 1, kv_root))
+            if not group.rows.keys() <= SEAL_KEYS:
+                self.last_data_commit = commits + 1
             if not group.rows.keys().isdisjoint(SEAL_KEYS):
                 await asyncio.to_thread(self._unseal_copy.update, group.rows, Configuration())
         group.done.set_result(None)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
-from typing import Self
+from typing import Any, Self
 
 from ...framework.errors import StoreError
 from ...framework.host.paths import exists
@@ -58,7 +58,6 @@ class ClusterStore(RaftStore):
         self.driver.heal_with(partial(self.heal_state, approve=exists))
         self.index_at_start: int | None = None
         """The last index in the log of a sole voter before it was opened, or None if the directory was empty."""
-        self.is_compared_with_snapshots = False
 
     @classmethod
     def from_config(cls, options: Mapping[str, str]) -> Self:
@@ -90,6 +89,15 @@ class ClusterStore(RaftStore):
                 f"use. Move all {DATABASE_FILE_NAME}* files to another directory, then copy the data "
                 'from there with "caveau operator migrate"'
             )
+
+    @property
+    def is_only_copy(self) -> bool:
+        return self.driver.is_sole_voter
+
+    def index_of(self, meta: Mapping[str, Any]) -> int:
+        """Return the index of a snapshot's last entry."""
+        index: int = meta["index"]
+        return index
 
     def heal_state(self, state: SqliteStateMachine, cause: str, approve: Callable[[Path], bool]) -> bool:
         return heal_state(self.location, self.driver.retention.base, state, cause, approve)

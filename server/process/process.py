@@ -228,6 +228,10 @@ class _Process:
             from .seal_entries import check_seal_entries
 
             await check_seal_entries(self.physical, location)
+            if not location.is_raft:
+                from ..maintenance.snapshots.own_sqlite import keep_own_snapshot
+
+                keep_own_snapshot(core.schedules, core.seal, core.storage_monitor)
         core.seal.repair_advice = repair_hint(self.config)
         await core.lost_writes.load()
         if isinstance(core.role, HaLock):
@@ -413,10 +417,10 @@ class _Process:
         with contextlib.suppress(StoreUnreachable):
             if not await core.seal.initialized():
                 _log.info("this server is not initialized%s", storage_path_hint(self.config))
-                if self.raft is not None:
+                if location := location_of(self.physical):
                     from ..maintenance.integrity.rollback import warn_of_missing_data
 
-                    await warn_of_missing_data(self.raft.store.location)
+                    await warn_of_missing_data(location)
 
     async def unseal_and_initialize(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server. If the seal or a shared database is unavailable, retry in the

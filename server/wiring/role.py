@@ -36,9 +36,9 @@ def create_role(core: Components) -> Role:
         if ha is not None:
             role.start_forwarding(ha)
         if raft is not None:
-            from ..maintenance.snapshots.own import OwnSnapshot
+            from ..maintenance.snapshots.own_raft import RaftOwnSnapshot
 
-            core.schedules.own = OwnSnapshot(raft, core.seal)
+            core.schedules.own = RaftOwnSnapshot(raft, core.seal)
             role.healer, raft.healer.transfer_leadership = raft.healer, role.step_down
             raft.healer.local.reload = role.reload
             raft.healer.local.raise_alarm = lambda: core.lost_writes.raise_alarm(core.clock.time())

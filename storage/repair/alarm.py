@@ -24,12 +24,14 @@ class Alarm:
 
     ``cause`` describes what a starting server has found. It is empty if a repair has raised the alarm.
     ``data_time`` is a sentence that says from which time the data is.
+    If only a snapshot has revealed the loss, ``snapshot`` is its cluster ID and its time, with a space between them.
     """
 
     time: str = "an unknown time"
     revoke_tokens: bool = False
     cause: str = ""
     data_time: str = ""
+    snapshot: str = ""
 
     @classmethod
     def after(cls, earlier: Alarm | None, *, revoke: bool = False, cause: str = "", data_time: str = "") -> Alarm:
@@ -41,7 +43,7 @@ class Alarm:
         """Return the alarm, or None if there is none. A damaged file still is an alarm."""
         try:
             stored = orjson.loads(location.side_file(ALARM_FILE_NAME).read_bytes())
-            details = (str(stored.get(name, "")) for name in ("cause", "data_time"))
+            details = (str(stored.get(name, "")) for name in ("cause", "data_time", "snapshot"))
             return cls(str(stored["time"]), bool(stored["revoke_tokens"]), *details)
         except FileNotFoundError:
             return None

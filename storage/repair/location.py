@@ -14,7 +14,7 @@ from pathlib import Path
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
 from ...framework.host.paths import exists, list_directory
 from ...framework.records import record_class
-from ..table import DATABASE_FILE_NAME, sqlite_store_error
+from ..table import DATABASE_FILE_NAME, OWN_RAFT_SNAPSHOT_PREFIX, sqlite_store_error
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}
 _RAFT_PATTERNS = ("state-*.sqlite3*", "staged-*.sqlite3*", "*.wal")
@@ -74,9 +74,18 @@ class Location:
         return self.path / max(names, default=FIRST_STATE_FILE_NAME)
 
     @property
-    def own_snapshot_directory(self) -> Path:
-        """Where a single Raft node keeps the snapshot that it has taken for itself."""
-        return self.side_file("own-snapshot")
+    def own_snapshot_prefix(self) -> Path:
+        """How the absolute paths start of the snapshots that a single node keeps for itself.
+
+        ``sqlite`` has no subdirectory, which would break scripts that run ``cp data/*`` or ``rm data/*``.
+        """
+        return self.side_file(OWN_RAFT_SNAPSHOT_PREFIX if self.is_raft else "own-").absolute()
+
+    def own_snapshots(self) -> list[Path]:
+        """Return the node's own snapshots, oldest first."""
+        prefix = self.own_snapshot_prefix
+        files = list_directory(prefix.parent, "*" if self.is_raft else f"{escape(prefix.name)}*.snap")
+        return sorted(files, key=lambda file: file.name.rpartition("-")[2])
 
     def side_file(self, name: str) -> Path:
         """Return the path of an additional file. Several ``sqlite`` stores can share a directory."""

@@ -24,9 +24,12 @@ _UNPACKED_SIZE_FACTOR = 2
 class Scratch:
     """Creates private temporary directories below ``root``. Leftovers from a crash are deleted on first use."""
 
-    def __init__(self, root: Path) -> None:
-        """Use ``root``, which no process other than the store's may use."""
-        self._root = root
+    def __init__(self, root: Path, *, removes_root: bool = False) -> None:
+        """Use ``root``, which no process other than the store's may use.
+
+        ``removes_root`` deletes it whenever it is empty. In ``/tmp``, another user could then take its name.
+        """
+        self._root, self._removes_root = root, removes_root
         self._cleared = False
         self._clearing = Lock()
 
@@ -42,7 +45,7 @@ class Scratch:
             raise StoreError(f"{self._root}: {error.strerror}") from error
         finally:
             await asyncio.wait([creating])  # the thread continues if this is cancelled
-            await asyncio.to_thread(_remove_directory, directory)
+            await asyncio.to_thread(self._remove_directory, directory)
 
     def _create_directory(self, directory: Path) -> None:
         """Create a directory, after removing leftovers if this is the first use."""
@@ -50,15 +53,17 @@ class Scratch:
             if not self._cleared:
                 shutil.rmtree(self._root, ignore_errors=True)
                 self._cleared = True
-        directory.mkdir(mode=0o700, parents=True)
+            directory.mkdir(mode=0o700, parents=True)
 
-
-def _remove_directory(directory: Path) -> None:
-    """Delete a directory, freeing the space of its files gradually."""
-    with suppress(OSError):
-        for path in directory.iterdir():
-            remove_gradually(path)
-    shutil.rmtree(directory, ignore_errors=True)
+    def _remove_directory(self, directory: Path) -> None:
+        """Delete a directory, freeing the space of its files gradually."""
+        with suppress(OSError):
+            for path in directory.iterdir():
+                remove_gradually(path)
+        shutil.rmtree(directory, ignore_errors=True)
+        if self._removes_root:
+            with self._clearing, suppress(OSError):
+                self._root.rmdir()
 
 
 def temporary_directory(source: Path) -> tempfile.TemporaryDirectory[str]:

@@ -252,7 +252,6 @@ class Deployment:
         self._call("POST", "sys/storage/raft/snapshot-auto/config/daily", schedule)
         status = partial(self._call, "GET", "sys/storage/raft/snapshot-auto/status/daily")
         assert wait_for(lambda: status()["data"].get("last_snapshot_url"), 240), status()
-        assert wait_for(lambda: not any(self.nodes[0].data.glob("own-snapshot/*")), 240)
 
     def _save_image(self, name):
         """Copy the files of all nodes, at a moment when every node has the last write and none is writing."""

@@ -33,7 +33,7 @@ def with_unreadable_blocks(argv, directory):
 
 def file_kind(name):
     """Return the name of a file without its number."""
-    return re.sub(r"[0-9a-f]{16}|(?<=/)[^/]+(?=\.snap)|(?<=spare)\d", "", name)
+    return re.sub(r"[0-9a-f]{16}|(?<=\.own)-.+(?=\.snap)|(?<=/)[^/]+(?=\.snap)|(?<=spare)\d", "", name)
 
 
 def choose_file(names, sizes, rng):

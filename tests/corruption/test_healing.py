@@ -136,7 +136,7 @@ def test_a_running_node_replaces_its_damaged_log_and_makes_a_new_copy(owner):
     owner.assert_data()
 
 
-@pytest.mark.parametrize("pattern", ["snapshots/*.snap", "*.retained"])
+@pytest.mark.parametrize("pattern", ["own-snapshot/*.snap", "*.retained"])
 def test_a_node_does_not_use_a_part_of_its_copy(owner, pattern):
     overwrite(file := owner.file(pattern), file.stat().st_size * 3 // 4, b"damage" * 9)
     owner.file().unlink()
@@ -166,7 +166,7 @@ def test_the_log_end_file_reveals_that_all_other_files_have_gone_back(owner):
 
 
 def test_a_difference_that_cannot_be_healed_raises_the_alarm_until_it_is_accepted(owner):
-    owner.file("snapshots/*.snap").unlink()
+    owner.file("own-snapshot/*.snap").unlink()
     owner.garble("secret-02", slice(-4, None))
     assert owner.start()
     owner.call("DELETE", "kv/secret-02")

@@ -1,8 +1,7 @@
-"""A single Raft node keeps a snapshot for itself, and compares its data with its snapshots when it starts."""
+"""A single node keeps a snapshot for itself, and compares its data with its snapshots when it starts."""
 
 import shutil
 import socket
-import subprocess
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -12,17 +11,18 @@ import pytest
 from caveau.server.offline.repair.keys import Credentials
 from caveau.server.offline.repair.run import Request, repair
 from caveau.storage.repair.location import Location
-from caveau.tests.support.peers import CAVEAU
+from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.waiting import until
 
 from .deployment import Node
 from .test_healing import Owner
 
 pytestmark = [pytest.mark.timing, pytest.mark.slow]
+on_both_storages = pytest.mark.parametrize("owner", ["raft", "file"], indirect=True)
 
 _HURRIED = """
 import runpy
-from caveau.server.maintenance.snapshots import own, schedule
+from caveau.server.maintenance.snapshots import own_raft, schedule
 from caveau.server.process import os_integration
 from caveau.storage.raft.log import retention
 schedule._OWN_SNAPSHOT_CHECK_SECONDS = 0.1
@@ -32,8 +32,8 @@ runpy.run_module("caveau", run_name="__main__")
 
 
 class NewOwner(Owner):
-    def __init__(self, directory):
-        super().__init__(SimpleNamespace(nodes=[Node("caveau", "raft", directory)], token="", key=""))
+    def __init__(self, directory, storage="raft"):
+        super().__init__(SimpleNamespace(nodes=[Node("caveau", storage, directory)], token="", key=""))
         self.change_constants("")
         self._last_base = ""
 
@@ -52,11 +52,17 @@ class NewOwner(Owner):
         self.node.stop(crash=False)
         assert self.start()
 
+    def restore(self, file):
+        (self.node.home / ".vault-token").write_text(self.deployment.token)
+        address = f"-address=http://{self.node.host}:8200"
+        code, output = self.node.run("operator", "raft", "snapshot", "restore", "-force", address, str(file))
+        assert code == 0, output
+
     def own_snapshots(self):
         return sorted(self.node.data.glob("own-snapshot/*.snap"))
 
     def wait_for_copy(self):
-        """Wait for a new copy, and return its file. It has the name of the last one if both are from one second."""
+        """Wait for a new copy, and return its file."""
 
         def new_base():
             files, base = self.own_snapshots(), (self.node.data / "log-base").read_text()
@@ -81,13 +87,13 @@ class NewOwner(Owner):
 
 
 @pytest.fixture
-def owner(tmp_path):
-    owner = NewOwner(tmp_path)
+def owner(request, tmp_path):
+    owner = NewOwner(tmp_path, getattr(request, "param", "raft"))
     yield owner
     owner.node.stop()
 
 
-def test_the_own_snapshot_is_private_follows_a_rekey_and_gives_way_to_a_schedule(owner):
+def test_the_own_snapshot_is_private_and_follows_a_rekey_and_a_schedule(owner):
     owner.initialize()
     assert owner.problems() == {}
     assert not owner.own_snapshots()
@@ -103,12 +109,28 @@ def test_the_own_snapshot_is_private_follows_a_rekey_and_gives_way_to_a_schedule
     nonce = owner.node.request("PUT", "sys/rekey/init", owner.deployment.token, request)[1]["nonce"]
     owner.call("PUT", "sys/rekey/update", {"key": owner.deployment.key, "nonce": nonce})
     assert owner.wait_for_copy() != first
-    owner.take_scheduled_snapshot()
-    until(lambda: not owner.own_snapshots())
+    scheduled = Path(owner.take_scheduled_snapshot())
+    assert owner.wait_for_copy().read_bytes() == scheduled.read_bytes()
+
+
+def test_a_node_heals_in_a_moved_directory_without_the_disk_of_its_schedule(owner, tmp_path):
+    owner.initialize()
+    owner.fill_segment()
+    owner.wait_for_copy()
+    scheduled = Path(owner.take_scheduled_snapshot())
+    owner.call("PUT", "kv/new", {"value": "1"})
+    owner.node.stop(crash=False)
+    shutil.rmtree(scheduled.parent)
+    owner.file().unlink()
+    moved = owner.node.data.rename(tmp_path / "moved")
+    owner.node.config.write_text(owner.node.config.read_text().replace(str(owner.node.data), str(moved)))
+    assert owner.start(), owner.node.log
+    assert owner.call("GET", "kv/new") == {"value": "1"}
+    assert owner.problems().keys() == {"storage_replaced"}
 
 
 def test_a_growing_log_gets_new_snapshots_up_to_the_daily_limit(owner):
-    owner.change_constants("retention.MAX_RETAINED_BYTES = 30 << 19; own._MAX_ATTEMPTS = 2")
+    owner.change_constants("retention.MAX_RETAINED_BYTES = 30 << 19; own_raft._MAX_ATTEMPTS = 2")
     owner.initialize()
     owner.fill_segment()
     owner.wait_for_copy()
@@ -125,6 +147,7 @@ def test_a_node_without_space_says_that_it_has_no_copy(owner):
     assert not owner.own_snapshots()
 
 
+@on_both_storages
 def test_an_older_directory_is_served_with_an_alarm_until_that_is_acknowledged(owner, tmp_path):
     owner.initialize()
     owner.node.stop(crash=False)
@@ -158,6 +181,45 @@ def test_a_new_server_in_place_of_a_lost_one_reports_it_and_keeps_its_snapshot(o
     assert {str(file) for file in tmp_path.glob("snapshots/*")} == {earlier, later}
 
 
+@on_both_storages
+def test_only_a_restore_of_the_lost_servers_snapshot_ends_the_alarm(owner, tmp_path):
+    owner.initialize()
+    save = "operator", "raft", "snapshot", "save", f"-address=http://{owner.node.host}:8200", str(tmp_path / "older")
+    (owner.node.home / ".vault-token").write_text(owner.deployment.token)
+    assert owner.node.run(*save)[0] == 0
+    newest, credentials = owner.take_scheduled_snapshot(), (owner.deployment.key, owner.deployment.token)
+    owner.node.stop()
+    shutil.rmtree(owner.node.data)
+    owner.initialize()
+    owner.restore(tmp_path / "older")
+    owner.deployment.key, owner.deployment.token = credentials
+    owner.restart()
+    assert newest in owner.problems()["storage_lost_writes"]
+    owner.restore(newest)
+    assert owner.problems() == {}
+
+
+@pytest.mark.parametrize("owner", ["file"], indirect=True)
+def test_a_database_without_a_header_is_restored_as_the_repair_advises(owner, tmp_path):
+    owner.change_constants("schedule._OWN_SNAPSHOT_CHECK_SECONDS = 86400")
+    owner.initialize()
+    owner.call("PUT", "kv/wifi", {"value": "1"})
+    owner.change_constants("")
+    owner.restart()
+    (snapshot,) = until(lambda: [*owner.node.data.glob("*.snap")])
+    owner.node.stop(crash=False)
+    overwrite(owner.file("*.sqlite3"), 0, bytes(100))
+    (keys := tmp_path / "keys").write_text(owner.deployment.key)
+    _, report = owner.node.run("operator", "repair", f"-config={owner.node.config}", f"-keys-file={keys}")
+    assert f"restoring the snapshot {snapshot}" in " ".join(report.split())
+    damaged = owner.node.data.rename(tmp_path / "damaged")
+    owner.node.start()
+    assert owner.node.wait_until_listening(120)
+    owner.restore(damaged / snapshot.name)
+    owner.call("PUT", "sys/unseal", {"key": owner.deployment.key})
+    assert (owner.call("GET", "kv/wifi"), owner.problems()) == ({"value": "1"}, {})
+
+
 def test_a_new_server_next_to_the_snapshots_of_another_has_no_alarm(owner, tmp_path):
     owner.initialize()
     owner.take_scheduled_snapshot()
@@ -180,8 +242,7 @@ def test_a_repair_does_not_take_a_snapshot_from_before_a_restore_for_newer_data(
     shutil.rmtree(owner.node.data)
     owner.node.start()
     assert owner.node.wait_until_listening(120)
-    restore = "operator", "raft", "snapshot", "restore", "-force", f"-address=http://{owner.node.host}:8200", earlier
-    subprocess.run([*CAVEAU, *restore], check=True, capture_output=True)
+    owner.restore(earlier)
     owner.call("PUT", "sys/unseal", {"key": owner.deployment.key})
     owner.call("PUT", "kv/new", {"value": "1"})
     later = owner.wait_for_scheduled_snapshot()

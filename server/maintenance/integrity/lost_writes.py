@@ -5,10 +5,12 @@ from __future__ import annotations
 import asyncio
 import logging
 import shlex
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ....framework.clock import rfc3339
 from ....framework.errors import StoreError
@@ -31,6 +33,8 @@ class LostWrites:
     def __init__(self, location: Location | None, health: StorageHealth) -> None:
         self._location, self._health = location, health
         self._alarm: Alarm | None = None
+        self.needs_comparison = location is not None
+        """Whether this process has yet to compare its data with the local snapshots."""
 
     async def load(self) -> None:
         """Read the alarm, and report it in the storage health."""
@@ -68,9 +72,31 @@ class LostWrites:
             with suppress(StoreError):
                 await self._store(alarm)
 
-    async def raise_alarm(self, now: float, data_time: str = "Single entries may be missing or of any age.") -> None:
+    async def raise_alarm(self, now: float) -> None:
         """Raise the alarm for a loss that the running server has found. Raises StoreError."""
-        alarm = Alarm(rfc3339(int(now)), bool(self._alarm and self._alarm.revoke_tokens), data_time=data_time)
+        revoke_tokens = bool(self._alarm and self._alarm.revoke_tokens)
+        details = "Single entries may be missing or of any age."
+        await self._raise(Alarm(rfc3339(int(now)), revoke_tokens, data_time=details))
+
+    async def report_newer_snapshot(self, now: float, details: str, meta: Mapping[str, Any]) -> None:
+        """Raise the alarm because a snapshot has writes that the data lacks. Raises StoreError."""
+        if self._alarm is None or self._alarm.snapshot:
+            snapshot = f"{meta.get('cluster_id')} {meta['time']}"
+            await self._raise(Alarm(rfc3339(int(now)), data_time=details, snapshot=snapshot))
+        else:  # the other evidence may be of writes that the snapshot lacks too
+            await self._raise(replace(self._alarm, data_time=details))
+
+    async def note_restore(self, meta: Mapping[str, Any]) -> None:
+        """End the alarm if a snapshot has raised it, and that one or a later one has now been restored."""
+        cluster_id, _, time = (self._alarm.snapshot if self._alarm else "").partition(" ")
+        if meta.get("cluster_id") == cluster_id and not meta.get("incomplete"):
+            with suppress(KeyError, TypeError, ValueError, StoreError):  # the alarm stays on
+                if datetime.fromisoformat(meta["time"]) >= datetime.fromisoformat(time):
+                    await self._store(None)
+                    self._health.clear("lost_writes")
+                    _log.info("the restored snapshot has the writes that were reported as lost")
+
+    async def _raise(self, alarm: Alarm) -> None:
         self._health.report("lost_writes", detail=self._describe(alarm))
         _log.error("%s", self._describe(alarm))
         await self._store(alarm)

@@ -12,6 +12,7 @@ import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from datetime import datetime
+from glob import escape
 from pathlib import Path
 from typing import Any
 
@@ -26,6 +27,7 @@ _log = logging.getLogger("caveau.server.snapshots.local_directories")
 _FILE_NAME, _COMPARED_FILE_NAME = "snapshot-directories", "snapshots-compared"
 _MAX_DIRECTORIES = 16
 _MAX_RECENT_SNAPSHOTS = 100
+_MAX_FILE_TIME_ERROR_SECONDS = 86400
 
 
 def remember_directory(location: Location, directory: Path) -> None:
@@ -48,7 +50,7 @@ def remember_directory(location: Location, directory: Path) -> None:
 
 
 def accept_snapshots(location: Location, time: float) -> None:
-    """Record that the snapshots from before ``time`` have no writes that this Raft node is missing. Raises OSError.
+    """Record that the snapshots from before ``time`` have no writes that this node is missing. Raises OSError.
 
     They may be from another log, because a restore into an empty directory starts a new one. Their indexes therefore
     cannot be compared with the node's own, or with those of later snapshots.
@@ -57,9 +59,12 @@ def accept_snapshots(location: Location, time: float) -> None:
 
 
 def accepted_until(location: Location) -> float:
-    """Return the time that ``accept_snapshots`` has recorded, or 0."""
+    """Return the time that ``accept_snapshots`` has recorded, or 0 if the file is missing or damaged."""
+    file = location.side_file(_COMPARED_FILE_NAME)
     with suppress(OSError, ValueError):
-        return float(location.side_file(_COMPARED_FILE_NAME).read_text())
+        # A damaged digit could otherwise turn off the comparison for years.
+        if (time := float(file.read_text())) < file.stat().st_mtime + _MAX_FILE_TIME_ERROR_SECONDS:
+            return time
     return 0.0
 
 
@@ -70,18 +75,23 @@ def is_taken_after(meta: Mapping[str, Any], time: float) -> bool:
 
 
 def directory_id(location: Location) -> str:
-    """Return what a snapshot records about the data directory that it was taken from."""
-    return hashlib.sha256(os.fsencode(location.directory.absolute())).hexdigest()[:16]
+    """Return what a snapshot records about the data directory, or the ``sqlite`` file, that it is from."""
+    return hashlib.sha256(os.fsencode(location.path.absolute())).hexdigest()[:16]
 
 
-def _known_directories(location: Location, on_skipped: Callable[[str], None]) -> list[Path]:
-    """Return the recorded directories, the one that ``caveau setup`` uses, and that of the node's own snapshot."""
-    defaults = [location.directory.absolute().parent / "snapshots", location.own_snapshot_directory.absolute()]
+def _known_directories(location: Location, on_skipped: Callable[[str], None]) -> dict[Path, str]:
+    """Return the recorded directories, the one that ``caveau setup`` uses, and that of the node's own snapshot.
+
+    Each has the pattern of its snapshots.
+    """
+    recorded, own = [], location.own_snapshot_prefix
     try:
-        return [*_recorded_directories(location), *defaults]
+        recorded = _recorded_directories(location)
     except OSError as error:  # the file is on the damaged disk, so it must not prevent the repair
         on_skipped(f"{location.side_file(_FILE_NAME)} cannot be read: {error.strerror}")
-        return defaults
+    patterns = dict.fromkeys([*recorded, location.directory.absolute().parent / "snapshots"], "*.snap")
+    patterns.setdefault(own.parent, f"{escape(own.name)}*.snap")
+    return patterns
 
 
 def local_snapshots(
@@ -111,9 +121,9 @@ def local_snapshots(
         return is_complete, writes if isinstance(writes, int) else 0, file.name.rpartition("-")[2]
 
     files: list[Path] = []
-    for directory in dict.fromkeys(_known_directories(location, on_skipped)):
+    for directory, pattern in _known_directories(location, on_skipped).items():
         try:
-            files += list_directory(directory, "*.snap")
+            files += list_directory(directory, pattern)
         except PermissionError as error:  # the directory next to the data may belong to another application
             on_skipped(f"{directory} cannot be listed: {error.strerror}")
         except OSError as error:
@@ -127,9 +137,9 @@ def local_snapshots(
 def recent_snapshots(location: Location, time: float) -> Iterator[tuple[Path, dict[str, Any]]]:
     """Yield the last few snapshots that were written after ``time``, newest first, with their unverified metadata."""
     written: dict[Path, float] = {}
-    for directory in _known_directories(location, _log.warning):
+    for directory, pattern in _known_directories(location, _log.warning).items():
         with suppress(OSError):  # the directory next to the data may belong to another application
-            written |= {file: file.stat().st_mtime for file in list_directory(directory, "*.snap")}
+            written |= {file: file.stat().st_mtime for file in list_directory(directory, pattern)}
     for file in sorted(written, key=written.__getitem__, reverse=True)[:_MAX_RECENT_SNAPSHOTS]:
         if written[file] > time:
             yield file, _read_meta(file)

@@ -1,7 +1,7 @@
-"""The snapshot that a single Raft node takes for itself when it has no other from which it could heal.
+"""The snapshot that a single node keeps next to its data, to recover from damage without any other disk.
 
-It is taken and verified like a scheduled one, and is deleted as soon as a newer snapshot replaces it as the base of
-the retained log. A new node needs none, because its log still has every write.
+It is a copy of the last scheduled snapshot, or one that the node has taken for itself in the same way. The subclasses
+in ``own_raft.py`` and ``own_sqlite.py`` decide when the node needs a new one.
 """
 
 from __future__ import annotations
@@ -9,119 +9,160 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections import deque
-from collections.abc import Awaitable, Callable
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Mapping
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING
+from secrets import token_hex
+from typing import TYPE_CHECKING, Any
 
 from ....framework.backoff import Backoff
 from ....framework.errors import CaveauError, StoreError
-from ....framework.host.paths import list_directory
-from ....storage.raft.log.retention import Base
-from ....storage.repair.exact_copy import is_intact
+from ....framework.host.files import replace_durably, sync_path
+from ....storage.large_files import remove_gradually
+from ....storage.repair.location import Location
 from ...seal.root_key import STORED_ROOT
 from ...seal.unseal import SealCore
-from .target import LocalDirectory, file_name
+from .target import file_name
 
 if TYPE_CHECKING:
-    from ...cluster.cluster import Cluster
+    from ....storage.snapshots import Archive
 
 _log = logging.getLogger("caveau.server.snapshots.own")
 
-_MAX_ATTEMPTS, _WINDOW_SECONDS = 10, 86400.0
-"""This bounds the writes to a disk that damages every new file, or to the SD card of a busy server."""
 _BACKOFF = Backoff(300.0, 3600.0)
+_KEPT_DURING_ALARM = 2
+"""How many of the oldest and of the newest files are kept. Each restart adds one until the alarm is acknowledged."""
 
-Save = Callable[[LocalDirectory, str], Awaitable[tuple[str, str]]]
-"""Stores a verified snapshot and retains the log since then. Returns its name, and why it is incomplete if it is."""
+Save = Callable[[None, str], Awaitable[tuple[str, str]]]
+"""Takes and verifies a snapshot, and passes it to ``keep``. Returns its name, and why it is incomplete if it is."""
 
 
-class OwnSnapshot:
-    def __init__(self, cluster: Cluster, seal: SealCore) -> None:
-        self._store, self._engine, self._healer = cluster.store, cluster.store.driver, cluster.healer.local
+class OwnSnapshot(ABC):
+    """Only the scheduler's task may call the methods."""
+
+    def __init__(self, location: Location, seal: SealCore) -> None:
+        self._location, self._physical = location, seal.physical
         self._clock, self._health = seal.clock, seal.barrier.health
-        self._directory = LocalDirectory(self._store.location.own_snapshot_directory.absolute())
-        self._attempts = deque([-inf], maxlen=_MAX_ATTEMPTS)
         self._failures, self._retry_at = 0, -inf
-        self._taken: set[str] = set()  # by this process, and not deleted yet
+        self._taken: set[Path] = set()  # by this process, and not deleted yet
         self._tidied: object = None  # the circumstances of the last deletion
 
     async def maintain(self, save: Save) -> None:
         """Take a snapshot if the node needs one, and delete those that it no longer needs.
 
-        Call this every few seconds, but never while another snapshot is being stored. It does not raise errors, and
-        writes nothing unless something has changed.
+        Call this every few seconds. It does not raise errors, and writes nothing unless something has changed.
         """
         if self._clock.monotonic() < self._retry_at:
             return
         try:
-            reason = await self._reason() if self._engine.is_sole_voter else ""
-            self._healer.obstacle = reason and await self._obstacle()
-            if reason and not self._healer.obstacle:
+            reason = await self._reason() if self._is_single else ""
+            self._report(obstacle := reason and await self._obstacle())
+            if reason and not obstacle:
                 await self._take(save, reason)
             await self._tidy()
         except Exception as error:  # the scheduled snapshots must continue
             is_bug = not isinstance(error, CaveauError | OSError)
             _log.error("this node could not renew its own snapshot: %s", error, exc_info=is_bug)
-            self._healer.obstacle = f"a new snapshot has failed: {type(error).__name__ if is_bug else error}"
+            self._report(f"a new snapshot has failed: {type(error).__name__ if is_bug else error}")
             self._failures += 1
             self._retry_at = self._clock.monotonic() + _BACKOFF.delay(self._failures)
         else:
             self._failures = 0
 
-    async def _reason(self) -> str:
-        """Return why the node needs a new snapshot, or an empty string."""
-        if defect := self._healer.copy_defect:
-            return defect
-        if (base := self._engine.retention.base) is None:
-            # A log that has replaced a damaged one starts with the first segment too, but lacks the earlier writes.
-            return "files have been replaced" if self._health.problems.of_kind("storage_replaced") else ""
-        if self._engine.retention.is_long:
-            return "the retained log is approaching its limit"
-        file = Path(base.file)
-        if file.parent == self._directory.path and not file.name.startswith(await self._file_prefix()):
-            return "replaced unseal keys can open the last one"
-        return ""
+    async def keep_scheduled(self, file: Path, archive: Archive, name: str) -> bool:
+        """Like ``keep``, if the node can use the snapshot and has space for it. Returns whether it is kept."""
+        before = self._file
+        try:
+            if self._is_single and not await asyncio.to_thread(self._is_space_scarce):
+                await self.keep(file, archive, name)
+        except (CaveauError, OSError) as error:  # the scheduled snapshot itself has succeeded
+            _log.warning("this node could not keep a copy of %s: %s", name, error)
+        return self._file != before
 
-    async def _file_prefix(self) -> str:
-        """Return a prefix that changes with the encrypted root key, which is no secret."""
-        return f"own-{hashlib.sha256(await self._store.get(STORED_ROOT) or b'').hexdigest()[:8]}"
+    async def keep(self, file: Path, archive: Archive, name: str) -> None:
+        """Move a complete, verified snapshot from the scratch directory into place. Raises CaveauError and OSError."""
+        kept = await asyncio.to_thread(self._move, file, archive, name)
+        await self._use(kept, archive.meta)
+        if self._file != kept:
+            await asyncio.to_thread(remove_gradually, kept)
+            raise StoreError("the node could not recover from the new snapshot")
+        self._taken.add(kept)
+        await self._tidy()
+
+    def _move(self, file: Path, archive: Archive, name: str) -> Path:
+        from ....storage.snapshots.state import read_entries
+
+        (stored_root,) = read_entries(archive.state, STORED_ROOT)
+        # The random part keeps a snapshot from overwriting the one in use, if both are from the same second.
+        kept = Path(f"{self._prefix(stored_root)}-{token_hex(4)}-{name.rpartition('-')[2]}")
+        kept.parent.mkdir(mode=0o700, exist_ok=True)
+        sync_path(file)
+        replace_durably(file, kept)
+        return kept
+
+    def _prefix(self, stored_root: bytes | None) -> str:
+        """Return the start of a file's path, which changes with the encrypted root key. That is no secret."""
+        return f"{self._location.own_snapshot_prefix}{hashlib.sha256(stored_root or b'').hexdigest()[:8]}"
+
+    async def _has_current_keys(self) -> bool:
+        return str(self._file).startswith(self._prefix(await self._physical.get(STORED_ROOT)))
 
     async def _obstacle(self) -> str:
         if self._health.damaged:
             return "a new snapshot has to wait until the damage is repaired"
-        if self._clock.monotonic() < self._attempts[0] + _WINDOW_SECONDS:
-            return f"it has reached its limit of {_MAX_ATTEMPTS} snapshots in 24 hours"
-        if await asyncio.to_thread(self._engine.retention.is_space_scarce):
+        if await asyncio.to_thread(self._is_space_scarce):
             return "the disk has too little free space for a new one"
         return ""
 
     async def _take(self, save: Save, reason: str) -> None:
-        _log.info("this node takes a snapshot from which it can heal itself: %s", reason)
-        self._attempts.append(self._clock.monotonic())
-        before, name = self._engine.retention.base, file_name(await self._file_prefix(), self._clock.time())
-        with self._store.taking_snapshot():
-            name, incomplete = await save(self._directory, name)
-        if self._engine.retention.base == before:
-            await self._directory.delete(self._clock, name)
-            raise StoreError(incomplete or "the Raft log could not be retained")
-        self._taken.add(name)
+        _log.info("this node takes a snapshot from which it can recover: %s", reason)
+        _, incomplete = await save(None, file_name("own", self._clock.time()))
+        if incomplete:
+            raise StoreError(incomplete)
 
     async def _tidy(self) -> None:
         """Delete the snapshots that a newer one has replaced. A member of a cluster needs none."""
-        retention, is_single = self._engine.retention, self._engine.is_sole_voter
-        base, has_alarm = retention.base, self._health.has("lost_writes")
-        if (base, is_single, has_alarm) == self._tidied:
-            return
-        if base and not is_single and Path(base.file).parent == self._directory.path:
-            await asyncio.to_thread(retention.set_base, base := None)
-        for name in await asyncio.to_thread(self._replaced_files, base, is_single):
-            if name in self._taken or not has_alarm:  # an earlier one may be the only copy of the lost writes
-                await self._directory.delete(self._clock, name)
-                self._taken.discard(name)
-        self._tidied = base, is_single, has_alarm
+        circumstances = self._file, self._is_single, self._health.has("lost_writes")
+        if circumstances != self._tidied:
+            await asyncio.to_thread(self._delete_replaced, *circumstances)
+            self._tidied = circumstances
 
-    def _replaced_files(self, base: Base | None, is_single: bool) -> list[str]:
-        others = [file.name for file in list_directory(self._directory.path, "*") if not base or str(file) != base.file]
-        return others if others and (not is_single or (base and is_intact(base))) else []
+    def _delete_replaced(self, current: Path | None, is_single: bool, has_alarm: bool) -> None:
+        others = [file for file in self._location.own_snapshots() if file != current]
+        if not others or (is_single and not self._is_intact()):
+            return
+        # One from before this start may be the only copy of the lost writes.
+        earlier = [file for file in others if has_alarm and file not in self._taken]
+        for file in {*others} - {*earlier[:_KEPT_DURING_ALARM], *earlier[-_KEPT_DURING_ALARM:]}:
+            remove_gradually(file)
+            self._taken.discard(file)
+
+    @property
+    def _is_single(self) -> bool:
+        return True
+
+    @property
+    @abstractmethod
+    def _file(self) -> Path | None:
+        """The snapshot from which the node would recover."""
+
+    @abstractmethod
+    async def _use(self, file: Path, meta: Mapping[str, Any]) -> None:
+        """Make a new snapshot the value of ``_file``, if possible."""
+
+    @abstractmethod
+    async def _reason(self) -> str:
+        """Return why the node needs a new snapshot, or an empty string."""
+
+    @abstractmethod
+    def _report(self, obstacle: str) -> None:
+        """Report why the node cannot take the snapshot that it needs. An empty string ends the problem."""
+
+    @abstractmethod
+    def _is_intact(self) -> bool:
+        """Return whether ``_file`` exists and has not changed. This blocks."""
+
+    @abstractmethod
+    def _is_space_scarce(self) -> bool:
+        """Return whether the disk has no space to spare for a snapshot. This blocks."""

@@ -95,7 +95,7 @@ class Schedules:
         self._snapshots, self._seal, self._clock, self._metrics = snapshots, seal, seal.clock, metrics
         self._health = seal.barrier.health
         self.own: OwnSnapshot | None = None
-        """Set for a Raft node. It shares the scheduler's task, so that only one snapshot is stored at a time."""
+        """Set for local storage. It shares the scheduler's task, so that only one snapshot is stored at a time."""
         self._store: Store | None = None  # set while the server is unsealed
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
@@ -268,9 +268,10 @@ class Schedules:
             return f"the snapshot is stored, but old ones could not be deleted: {error}"
         return ""
 
-    async def _save_to_target(self, destination: Target, name: str) -> tuple[str, str]:
+    async def _save_to_target(self, destination: Target | None, name: str) -> tuple[str, str]:
         """Save a snapshot to a scratch file, verify it, and store it at the target under ``name``.
 
+        The scratch file then becomes the node's own snapshot, which needs no ``destination``.
         Returns the name that was used, and why the snapshot is incomplete if it is.
         """
         from ....storage.large_files import IncrementalSyncFile
@@ -288,9 +289,15 @@ class Schedules:
             if incomplete := incomplete_reason(meta):
                 name = name.removesuffix(".snap") + INCOMPLETE_SUFFIX
             root_key = b"" if incomplete else self._seal.barrier.keyring.root_key
-            await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
-            await destination.put(self._clock, name, path)
-        store = self._seal.physical
+            archive = await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
+            if destination is not None:
+                await destination.put(self._clock, name, path)
+            if self.own is not None and not incomplete:
+                if destination is None:
+                    await self.own.keep(path, archive, name)
+                elif await self.own.keep_scheduled(path, archive, name):
+                    return name, incomplete
+        store = self._seal.physical  # without space for its own copy, a node heals from the schedule's file
         if isinstance(store, RetainsLog) and isinstance(destination, LocalDirectory) and not incomplete:
             await store.retain_log_since(destination.path / name, meta["index"])
         return name, incomplete

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 import threading
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import closing, suppress
 from functools import cached_property
 from pathlib import Path
@@ -66,11 +66,15 @@ class ServerSnapshots:
         suspend: Callable[[], Awaitable[None]],
         resume: Callable[[], Awaitable[None]],
         on_data_replaced: Callable[[], None],
+        on_restored: Callable[[Mapping[str, Any]], Awaitable[None]],
     ) -> None:
-        """A restore replaces the data between the calls of ``suspend`` and ``resume``."""
+        """A restore replaces the data between the calls of ``suspend`` and ``resume``.
+
+        ``on_restored`` then receives the metadata of the snapshot.
+        """
         self._seal, self._is_sealed, self._is_leader = seal, is_sealed, is_leader
         self._suspend, self._resume = suspend, resume
-        self._on_data_replaced = on_data_replaced
+        self._on_data_replaced, self._on_restored = on_data_replaced, on_restored
 
     @property
     def store(self) -> Snapshots:
@@ -84,7 +88,8 @@ class ServerSnapshots:
 
     @cached_property
     def scratch(self) -> Scratch:
-        return Scratch(self.store.scratch)
+        location = location_of(self.store)  # scripts expect no subdirectory next to an ``sqlite`` file
+        return Scratch(self.store.scratch, removes_root=location is not None and not location.is_raft)
 
     async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
         """Take a snapshot, and return its metadata and a stream of its file.
@@ -130,7 +135,7 @@ class ServerSnapshots:
         }
         if commits:  # tells ``operator repair`` whether the snapshot is newer than the files that it salvages
             meta["commits"] = commits
-        if (location := location_of(store)) and location.is_raft:  # see ``rollback.py``
+        if location := location_of(store):  # see ``rollback.py``
             meta["directory"] = directory_id(location)
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
@@ -197,6 +202,7 @@ class ServerSnapshots:
                 await asyncio.to_thread(_check_space_for_restore, unpacked.state)
             await self._restore(str(unpacked.state), authorize)
             seal.barrier.health.clear_damage()
+            await self._on_restored(unpacked.meta)
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
             if force:
                 _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")

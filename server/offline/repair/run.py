@@ -211,9 +211,9 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
     if outcome.worse_because and not request.should_revoke_tokens(outcome):
         raise Declined(
             f"A repair would be worse than restoring the snapshot {outcome.snapshot}, because {outcome.worse_because}. "
-            'To restore it, run "caveau setup -restore=FILE" if that command installed the server. Otherwise, move the '
-            'data directory aside, start the server, and run "caveau operator raft snapshot restore -force FILE". To '
-            "repair the files anyway, add -revoke-tokens."
+            'To restore it, run "caveau setup -restore=FILE" if that command installed the server. Otherwise, copy the '
+            'snapshot to another directory, move the data directory aside, start the server, and run "caveau operator '
+            'raft snapshot restore -force FILE". To repair the files anyway, add -revoke-tokens.'
         )
     if not outcome.was_decrypted and (salvage.gaps or salvage.matches_digest() is False):
         raise Declined(

@@ -14,6 +14,7 @@ from typing import NamedTuple
 
 from ....framework.host.files import write_private
 from ....framework.host.paths import exists, list_directory
+from ...table import OWN_RAFT_SNAPSHOT_PREFIX
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
 MAX_RETAINED_BYTES = 256 << 20
@@ -35,6 +36,9 @@ class Base(NamedTuple):
         with suppress(OSError, ValueError):
             match json.loads((directory / BASE_FILE_NAME).read_bytes()):
                 case [str(file), str(sha256), int(index), int(checksum), int(segment)] if "\0" not in file:
+                    relative = "/".join(Path(file).parts[-2:])
+                    if relative.startswith(OWN_RAFT_SNAPSHOT_PREFIX):  # the directory may have been moved
+                        file = str(directory.absolute() / relative)
                     return cls(file, sha256, index, checksum, segment)
         return None
 

@@ -96,8 +96,7 @@ async def test_writes_succeed_during_a_leadership_transfer(two, monkeypatch, end
         handled_by.append(two.log.leader.server.id)
 
     for node in two.nodes:
-        store = SimpleNamespace(is_compared_with_snapshots=True)
-        raft = SimpleNamespace(engine=node.engine, store=store, remove=change, demote=change)
+        raft = SimpleNamespace(engine=node.engine, remove=change, demote=change)
         monkeypatch.setattr(node.core, "raft", raft)
     async with serving(standby) as first, serving(standby) as second, asyncio.TaskGroup() as tasks:
         writes = [tasks.create_task(first.request("POST", "/v1/kv-v2/data/a", {"data": {}}))]

@@ -1,0 +1,120 @@
+"""The own snapshot of ``sqlite`` storage. No log has the later writes, so it is renewed as the data changes."""
+
+from __future__ import annotations
+
+import asyncio
+import shutil
+import zlib
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from datetime import datetime
+from pathlib import Path
+from typing import Any, NamedTuple
+
+from ....storage.large_files import remove_gradually
+from ....storage.sqlite import SqliteStore
+from ...seal.unseal import SealCore
+from ..integrity.monitor import StorageMonitor
+from .own import OwnSnapshot, Save
+from .schedule import Schedules
+
+_MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0, 1800.0 / (1 << 20)
+"""A larger snapshot is renewed less often, which bounds the writes to an SD card."""
+_MIN_FREE_BYTES, _MIN_FREE_COPIES = 8 << 20, 5
+_CHUNK_BYTES = 1 << 16
+
+
+def keep_own_snapshot(schedules: Schedules, seal: SealCore, monitor: StorageMonitor) -> None:
+    """Have the scheduler maintain the snapshot, and verify it after each scrub."""
+    if isinstance(seal.physical, SqliteStore):
+        schedules.own = SqliteOwnSnapshot(seal.physical, seal, monitor, lambda: bool(schedules.all))
+
+
+class _Copy(NamedTuple):
+    commits: int
+    time: float
+    size: int
+    file: Path
+
+
+class SqliteOwnSnapshot(OwnSnapshot):
+    def __init__(
+        self, store: SqliteStore, seal: SealCore, monitor: StorageMonitor, has_schedule: Callable[[], bool]
+    ) -> None:
+        super().__init__(store.location, seal)
+        self._store, self._monitor, self._has_schedule = store, monitor, has_schedule
+        self._copy: _Copy | None = None
+        self._verified_after: float | None = None
+
+    @property
+    def _file(self) -> Path | None:
+        return self._copy.file if self._copy else None
+
+    async def _use(self, file: Path, meta: Mapping[str, Any]) -> None:
+        self._copy = await asyncio.to_thread(self._describe, file, meta)
+
+    async def _reason(self) -> str:
+        if self._verified_after != (last_scrub := self._monitor.last_end):
+            self._copy = self._copy or await asyncio.to_thread(self._find_copy)
+            if not await asyncio.to_thread(self._is_intact):
+                self._copy = None
+            self._verified_after = last_scrub
+        if (copy := self._copy) is None:
+            return "it has no intact one"
+        if not await self._has_current_keys():
+            return "replaced unseal keys can open the last one"
+        pause = min(max(copy.size * _PAUSE_SECONDS_PER_BYTE, _MIN_PAUSE_SECONDS), _MAX_PAUSE_SECONDS)
+        is_recent = abs(self._clock.time() - copy.time) < pause
+        return "" if is_recent or copy.commits >= self._store.last_data_commit else "the data has changed"
+
+    def _find_copy(self) -> _Copy | None:
+        """Return the last snapshot of this store. One that is ahead of the data is from before a rollback."""
+        from ....storage.snapshots.archive import read_meta
+
+        for file in reversed(self._location.own_snapshots()):
+            with suppress(KeyError, TypeError, ValueError):  # it is damaged, or from another store
+                if (copy := self._describe(file, read_meta(file))).commits <= (self._store.index_at_start or 0):
+                    return copy
+        return None
+
+    def _describe(self, file: Path, meta: Mapping[str, Any]) -> _Copy:
+        time = datetime.fromisoformat(meta["time"]).timestamp()
+        return _Copy(self._store.index_of(meta), time, file.stat().st_size, file)
+
+    async def _take(self, save: Save, reason: str) -> None:
+        await self._monitor.seal_check.run()  # a snapshot that cannot be unsealed must not replace the only other one
+        await super()._take(save, reason)
+
+    async def _tidy(self) -> None:
+        # A rekey must lock out the old keys even if there is no space for a new snapshot.
+        if (file := self._file) and not (self._is_needed or await self._has_current_keys()):
+            await self._monitor.seal_check.run()  # a damaged root key looks like a new one
+            if not self._is_needed:
+                self._copy = None
+                await asyncio.to_thread(remove_gradually, file)
+        await super()._tidy()
+
+    @property
+    def _is_needed(self) -> bool:
+        return self._health.damaged or self._health.has("lost_writes")
+
+    def _report(self, obstacle: str) -> None:
+        # Damage and failing schedules are reported as problems of their own.
+        is_problem = obstacle and not (self._health.damaged or self._has_schedule())
+        cause = f"this node has no recent snapshot from which it could recover: {obstacle}"
+        self._health.problems.replace("storage_no_copy", {"": cause} if is_problem else {})
+
+    def _is_intact(self) -> bool:
+        import gzip
+
+        if self._file is None:
+            return False
+        with suppress(OSError, EOFError, zlib.error), gzip.open(self._file) as content:
+            while content.read(_CHUNK_BYTES):  # the checksum is compared at the end
+                pass
+            return content.tell() > 0
+        return False
+
+    def _is_space_scarce(self) -> bool:
+        needed_bytes = _MIN_FREE_BYTES + _MIN_FREE_COPIES * self._location.path.stat().st_size
+        return shutil.disk_usage(self._location.directory).free < needed_bytes
