@@ -192,7 +192,10 @@ def _serve(run: Invocation, signals: Signals) -> int:
                 return _serve_dev(config, flags, signals, address, early_sockets)
         return _serve_configured(config, signals, addresses)
     except ConfigError as error:
-        raise CommandError(str(error), 1) from None
+        from .setup_advice import advice_for
+
+        advice = "".join(advice_for(path) for path in paths if str(error).startswith(path))
+        raise CommandError(f"{error}{advice}", 1) from None
 
 
 def _serve_configured(config: ServerConfig, signals: Signals, addresses: list[str]) -> int:

@@ -83,8 +83,11 @@ class TLS(NamedTuple):
             if self.client_cert:
                 context.load_cert_chain(self.client_cert, self.client_key)
         except (OSError, ValueError) as e:
+            from .setup_advice import advice_for
+
+            advice = "" if self.client_cert else advice_for(self.ca_cert)
             names = ", ".join(filter(None, (self.ca_cert, self.ca_path, self.client_cert, self.client_key)))
-            raise TransportError(f"cannot load the TLS files ({names}): {self._explain_load_error(e)}") from e
+            raise TransportError(f"cannot load the TLS files ({names}): {self._explain_load_error(e)}{advice}") from e
         if self.skip_verify:
             context.check_hostname = False
             context.verify_mode = ssl.CERT_NONE
@@ -100,7 +103,10 @@ class TLS(NamedTuple):
             return f"{self.client_key} is not the key of the certificate in {self.client_cert}"
         files = (self.ca_cert, "CERTIFICATE"), (self.client_cert, "CERTIFICATE"), (self.client_key, "PRIVATE KEY")
         mistakes = (diagnose_pem_file(path, kind) for path, kind in files if path)
-        return next(filter(None, mistakes), "the files are invalid")
+        try:
+            return next(filter(None, mistakes), "the files are invalid")
+        except OSError as read_error:
+            return read_error
 
 
 class Response(NamedTuple):

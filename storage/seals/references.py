@@ -26,7 +26,7 @@ def read_reference(setting: str, source: str) -> bytes | None:
     except KeyError as error:
         raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
     except OSError as error:
-        raise InvalidRequest(f"{setting}: {error.filename}: {error.strerror}") from None
+        raise InvalidRequest(f"{setting}: {error.filename or source}: {error.strerror}") from None
     return None
 
 

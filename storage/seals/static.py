@@ -22,6 +22,7 @@ from .settings import Settings
 
 _KEY_SIZE, _NONCE_SIZE = 32, 12
 _VERSION = b"\x01"
+_KEY_FILE_ADVICE = "; if a key file is lost or damaged, replace it with your saved copy of the key"
 _CONTEXT = b"caveau seal static" + _VERSION
 
 
@@ -78,6 +79,7 @@ class StaticSeal:
         except (InvalidTag, ValueError):
             raise WrongSealKey(
                 f"the configured key {name!r} is not the key that sealed the store, or the store is damaged"
+                f"{_KEY_FILE_ADVICE}"
             ) from None
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
@@ -120,10 +122,14 @@ def _read_key(setting: str, source: str) -> bytes:
 
     Raises InvalidRequest, naming ``setting``, if the key is missing or malformed.
     """
-    content = read_reference(setting, source)
+    advice = _KEY_FILE_ADVICE if source.startswith("file://") else ""
+    try:
+        content = read_reference(setting, source)
+    except InvalidRequest as error:
+        raise InvalidRequest(f"{error}{advice}") from None
     key = _decode_key(source.encode() if content is None else content)
     if key is None:
-        hint = "" if "://" in source else "; to read the key from a file, use file:///PATH"
+        hint = advice if "://" in source else "; to read the key from a file, use file:///PATH"
         raise InvalidRequest(f"{setting}: the key must be {_KEY_SIZE} bytes, either raw, in hex or in base64{hint}")
     return key
 
