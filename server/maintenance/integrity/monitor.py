@@ -125,6 +125,10 @@ class StorageMonitor:
             self.scrub = None
             self.last_end, self.last_entries, self.last_error = self._seal.clock.time(), scrub.checked, error
 
+    async def check_seal(self) -> None:
+        """Verify only the entries that the next unseal needs, and report their damage."""
+        await self.seal_check.run()
+
     async def _check_start_files(self) -> None:
         from .start_files import check_start_files
 

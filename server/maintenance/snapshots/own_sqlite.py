@@ -9,12 +9,11 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import datetime
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, Protocol
 
 from ....storage.large_files import remove_gradually
 from ....storage.sqlite import SqliteStore
 from ...seal.unseal import SealCore
-from ..integrity.monitor import StorageMonitor
 from .own import OwnSnapshot, Save
 from .schedule import Schedules
 
@@ -22,6 +21,13 @@ _MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0
 """A larger snapshot is renewed less often, which bounds the writes to an SD card."""
 _MIN_FREE_BYTES, _MIN_FREE_COPIES = 8 << 20, 5
 _CHUNK_BYTES = 1 << 16
+
+
+class StorageMonitor(Protocol):
+    last_end: float
+    """When the last scrub has ended."""
+
+    async def check_seal(self) -> None: ...
 
 
 def keep_own_snapshot(schedules: Schedules, seal: SealCore, monitor: StorageMonitor) -> None:
@@ -82,13 +88,13 @@ class SqliteOwnSnapshot(OwnSnapshot):
         return _Copy(self._store.index_of(meta), time, file.stat().st_size, file)
 
     async def _take(self, save: Save, reason: str) -> None:
-        await self._monitor.seal_check.run()  # a snapshot that cannot be unsealed must not replace the only other one
+        await self._monitor.check_seal()  # a snapshot that cannot be unsealed must not replace the only other one
         await super()._take(save, reason)
 
     async def _tidy(self) -> None:
         # A rekey must lock out the old keys even if there is no space for a new snapshot.
         if (file := self._file) and not (self._is_needed or await self._has_current_keys()):
-            await self._monitor.seal_check.run()  # a damaged root key looks like a new one
+            await self._monitor.check_seal()  # a damaged root key looks like a new one
             if not self._is_needed:
                 self._copy = None
                 await asyncio.to_thread(remove_gradually, file)
