@@ -120,6 +120,8 @@ def test_a_running_server_is_verified_and_repaired_from_a_snapshot(caveau, tmp_p
         assert "-allow-incomplete" in caveau("operator", "raft", "snapshot", "restore", "incomplete.snap").err
         assert caveau("operator", "raft", "snapshot", "restore", "-allow-incomplete", "incomplete.snap").code == 0
 
+        for own_snapshot in tmp_path.glob("data/*.snap"):  # on a slow machine, the server has taken one by now
+            own_snapshot.unlink()
         (tmp_path / "snapshots").mkdir()
         (tmp_path / "snapshots/daily.snap").write_bytes(b"damaged")
         assert "a snapshot was not used" in " ".join(caveau("operator", "verify", "-repair").out.split())
