@@ -24,10 +24,10 @@ identity/group/name/family:
   policies: [family]
   member_entity_ids: ["${identity/entity/name/ann.id}", "${identity/entity/name/ben.id}"]
 identity/group/name/admins:
-  policies: [admin]
+  policies: [home-admin]
   member_entity_ids: ["${identity/entity/name/ann.id}"]
 
 sys/policies/acl/family:
   policy: "@policies/family.hcl"
-sys/policies/acl/admin:
-  policy: "@policies/admin.hcl"
+sys/policies/acl/home-admin: # "caveau setup" has its own policy named admin
+  policy: "@policies/home-admin.hcl"

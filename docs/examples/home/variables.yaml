@@ -1,5 +1,5 @@
 variables:
-  domain: home.example
+  domain: home.arpa
   ann_password: change-me
   ben_password: change-me
   database_password: change-me

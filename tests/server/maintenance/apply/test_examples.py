@@ -6,6 +6,7 @@ from pathlib import Path
 
 import caveau
 import pytest
+from caveau.cli.setup.configuration import name_constraints
 from caveau.framework.errors import PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk
@@ -36,7 +37,24 @@ async def test_the_home_example_configures_a_new_server():
     with pytest.raises(PermissionDenied):
         await server.call("read", "family/data/ann/diary", token=ben)
 
-    await server.call("update", "pki/issue/home", {"common_name": "traefik.home.example"})
+    await server.call("update", "pki/issue/home", {"common_name": "traefik.home.arpa"})
+
+
+async def test_the_examples_keep_the_policy_and_the_ca_of_a_server_from_the_setup():
+    server = await Server().start()
+    ca = {"common_name": "Home CA", "key_type": "ec", "ttl": "87600h", "permitted_dns_domains": name_constraints([])[0]}
+    await server.call("update", "sys/policies/acl/admin", {"policy": 'path "*" { capabilities = ["scan"] }'})
+    await server.call("update", "sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+    await server.call("update", "pki/root/generate/internal", ca)
+    await server.call("update", "sys/config/address", {"address": "https://caveau.lan:8300"})
+    home = ApplyHarness(server, EXAMPLES / "home")
+    kept = "sys/policies/acl/admin", "pki/config/urls", "pki/config/cluster", "pki/config/issuers"
+    before = [await home.read(path) for path in kept]
+    await home.apply()
+    await ApplyHarness(server, EXAMPLES / "acme.yaml").apply()
+    assert [await home.read(path) for path in kept] == before
+    assert (await home.read("pki/config/acme"))["enabled"]
+    await server.call("update", "pki/issue/home", {"common_name": "traefik.home.arpa"})
 
 
 async def test_backups_are_scheduled(tmp_path: Path):

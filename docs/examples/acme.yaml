@@ -1,0 +1,5 @@
+# Traefik and others get certificates by ACME. This needs home/, and a server with a public address.
+pki/config/acme:
+  enabled: true
+  allowed_roles: [home]
+  default_directory_policy: role:home
