@@ -25,6 +25,11 @@ def is_file(path: Path) -> bool:
     return stat.S_ISREG(_mode(path) or 0)
 
 
+def is_mount_point(path: Path) -> bool:
+    """Return whether another file system is mounted at ``path``. systemd's bind mount of a directory does not count."""
+    return is_directory(path) and path.stat().st_dev != (path / "..").stat().st_dev
+
+
 def list_directory(directory: Path, pattern: str) -> list[Path]:
     """Return the entries whose names match. A missing directory has none. Unlike ``Path.glob``, raises OSError."""
     names = os.listdir(directory) if is_directory(directory) else []

@@ -43,6 +43,9 @@ class ScheduleParams(ScheduleName):
     local_max_space: Annotated[
         int, Field("Maximum total size of the snapshots in the directory, in bytes; 0 for no limit.")
     ] = 0
+    local_mount_point: Annotated[
+        str, Field("Mount point of the directory's disk. Snapshots fail while no disk is mounted there.", LINE)
+    ] = ""
     aws_s3_bucket: Annotated[str, Field("Name of the bucket.", PASTED)] = ""
     aws_s3_region: Annotated[str, Field("Region of the bucket.", PASTED)] = ""
     aws_access_key_id: Annotated[
@@ -107,6 +110,8 @@ class SnapshotAutoRoutes(RouteGroup):
                 "used with the new endpoint"
             )
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
+        if not values["local_mount_point"]:  # so that a schedule from an earlier release counts as unchanged
+            del values["local_mount_point"]
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
         if p.given - {"name"} and schedules.is_in_effect(schedule):
@@ -173,6 +178,7 @@ def _validate_schedule(values: dict[str, Any]) -> None:
         raise InvalidRequest(
             "file_prefix must be 1 to 64 letters, digits, '.', '_' or '-', and begin with a letter or digit"
         )
-    path = values["path_prefix"]
-    if len(path) > 512 or not path.isprintable() or ".." in path.split("/"):
-        raise InvalidRequest("path_prefix must be a path of at most 512 characters without '..'")
+    for name in ("path_prefix", "local_mount_point"):
+        path = values[name]
+        if len(path) > 512 or not path.isprintable() or ".." in path.split("/"):
+            raise InvalidRequest(f"{name} must be a path of at most 512 characters without '..'")

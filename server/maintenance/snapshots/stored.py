@@ -37,7 +37,7 @@ async def list_snapshots(schedule: Schedule, clock: Clock) -> list[StoredSnapsho
     """Return the snapshots of a schedule, newest first. Raises StoreError, or InvalidRequest for an invalid target."""
     target = schedule.target()
     if isinstance(target, LocalDirectory):
-        names = await asyncio.to_thread(_regular_files, target.path)
+        names = await asyncio.to_thread(_regular_files, target)
     else:
         names = await target.names(clock, f"{schedule.file_prefix}-")
     snapshots = [snapshot for name in names if (snapshot := _parse_name(schedule, name))]
@@ -64,13 +64,14 @@ def _parse_name(schedule: Schedule, name: str) -> StoredSnapshot | None:
     return None
 
 
-def _regular_files(directory: Path) -> list[str]:
+def _regular_files(directory: LocalDirectory) -> list[str]:
     """Return the names of the files in a directory, without symbolic links. Raises StoreError."""
     try:
-        with os.scandir(directory) as entries:
+        directory.check_mounted()
+        with os.scandir(directory.path) as entries:
             return [entry.name for entry in entries if entry.is_file(follow_symlinks=False)]
     except OSError as error:
-        raise StoreError(f"{directory}: {describe_os_error(error)}") from error
+        raise StoreError(f"{directory.path}: {describe_os_error(error)}") from error
 
 
 async def _read_file(path: Path) -> AsyncGenerator[bytes, None]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import errno
 import os
 import re
 import shutil
@@ -15,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.host.files import describe_os_error, replace_durably
-from ....framework.host.paths import list_directory
+from ....framework.host.paths import is_mount_point, list_directory
 from ....framework.records import record_class
 
 if TYPE_CHECKING:
@@ -36,7 +37,10 @@ def target_from_options(options: Mapping[str, Any]) -> Target:
     path = Path(options["path_prefix"])
     if not path.is_absolute():
         raise InvalidRequest("path_prefix of a local schedule must be an absolute path")
-    return LocalDirectory(path, options["local_max_space"])
+    mount_point = Path(options["local_mount_point"]) if options.get("local_mount_point") else None
+    if mount_point and not path.is_relative_to(mount_point):
+        raise InvalidRequest(f"path_prefix must be in local_mount_point ({mount_point}): change or clear that too")
+    return LocalDirectory(path, options["local_max_space"], mount_point)
 
 
 def file_name(file_prefix: str, time: float) -> str:
@@ -52,6 +56,7 @@ def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
 class LocalDirectory:
     path: Path
     max_bytes: int = 0  # total size of the snapshots with the same prefix; 0 for no limit
+    mount_point: Path | None = None
 
     def url(self, name: str) -> str:
         return str(self.path / name)
@@ -72,7 +77,7 @@ class LocalDirectory:
         from ....storage.large_files import IncrementalSyncFile
         from ....storage.snapshots.scratch import create_private_file
 
-        self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._create()
         size = file.stat().st_size
         if self.max_bytes:
             prefix, used_bytes = name.rpartition("-")[0], 0
@@ -98,6 +103,23 @@ class LocalDirectory:
         finally:
             with contextlib.suppress(OSError):  # already renamed on success
                 partial.unlink()
+
+    def check_mounted(self) -> None:
+        """Raise StoreError if the directory's disk is missing. Raises OSError."""
+        if self.mount_point and not is_mount_point(self.mount_point):
+            raise StoreError(f"no disk is mounted at {self.mount_point}: plug it in, or mount it")
+
+    def _create(self) -> None:
+        self.check_mounted()
+        try:
+            self.path.mkdir(mode=0o700, parents=True, exist_ok=True)
+        except OSError as error:
+            if self.mount_point or error.errno not in (errno.EROFS, errno.EACCES):
+                raise
+            raise StoreError(
+                f"{self.path} is missing: if it is on another disk, mount that disk. It cannot be created: "
+                f"{describe_os_error(error)}"
+            ) from error
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
         return await self._run_pruning_step(os.listdir, self.path)

@@ -305,6 +305,23 @@ async def test_damage_of_the_store_is_found(server: Server, tmp_path: Path) -> N
     assert "backup_failing" not in (await server.call("read", "sys/health")).data
 
 
+async def test_an_empty_mount_point_gets_no_snapshot(server: Server, tmp_path: Path) -> None:
+    directory = tmp_path / "stick/caveau"
+    await asyncio.to_thread(directory.mkdir, parents=True)
+    await configure(server, **local(directory, local_mount_point=str(directory.parent)))
+    await configure(server, retain=3)
+    await take_due_snapshots(server)
+    assert f"no disk is mounted at {directory.parent}" in (await status(server))["last_snapshot_error"]
+    assert (await server.call("read", "sys/health")).data["backup_failing"]
+    assert not await files(directory)
+
+    with pytest.raises(InvalidRequest, match="must be in local_mount_point"):
+        await configure(server, path_prefix=str(tmp_path))
+    await configure(server, local_mount_point="")
+    await take_due_snapshots(server)
+    assert await files(directory)
+
+
 async def test_local_max_space_is_enforced(server: Server, tmp_path: Path) -> None:
     await configure(server, **local(tmp_path / "out", local_max_space=100))
     await take_due_snapshots(server)
