@@ -14,15 +14,18 @@ import shutil
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import venv
 from collections.abc import Iterator
 from pathlib import Path
 
 from ... import __version__
 from ...framework.host.files import replace_durably
-from ...framework.host.install_command import record_origin
+from ...framework.host.install_command import origin_executable, record_origin
 from ...framework.host.paths import exists, is_directory, is_file
+from .. import terminal
 from ..errors import CommandError
+from . import checksums, launcher
 
 LINK_PATH = Path("/usr/local/bin/caveau")
 COPIES_DIRECTORY = Path("/usr/local/lib/caveau")
@@ -30,13 +33,12 @@ COPIES_DIRECTORY = Path("/usr/local/lib/caveau")
 _SANDBOXED_DIRECTORIES = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 _PACKAGE = Path(__file__).resolve().parents[2]
 _REQUIREMENT = re.compile(r"([\w.-]+)\s*(?:\[(.*?)\])?")
-_LAUNCHER_SCRIPT = "#!{python}\nimport sys\n\nfrom caveau.cli.main import main\n\nsys.exit(main())\n"
 
 
 def check() -> None:
     """Raise CommandError if the service could use neither this installation nor a copy of it."""
     python = Path(sys.base_prefix).resolve()
-    if _is_hidden(python):
+    if is_hidden(python):
         raise CommandError(
             f"The service cannot read the Python installation in {python}, because of its sandbox or the directory's "
             "permissions. Install Caveau again in a new virtual environment that uses the system's Python: "
@@ -53,9 +55,19 @@ def install() -> bool:
         raise CommandError(
             f"{LINK_PATH} already exists and does not belong to this installation: move or remove it first"
         )
-    target = executable_path() if is_usable() else _copy_installation()
+    target, is_copied = executable_path(), False
+    if is_usable():
+        _warn_if_damaged_copy()
+    else:
+        files = dict(_files_to_copy())
+        directory = _copy_directory(files)
+        target, is_copied = directory / "bin" / "caveau", not checksums.is_intact(directory)
+        if is_copied:
+            if exists(directory):
+                print(f"\nThe copy of Caveau in {directory} is damaged. Replacing it ...", flush=True)
+            _copy_installation(files, directory)
     if target == LINK_PATH or (LINK_PATH.is_symlink() and LINK_PATH.readlink() == target):
-        return False
+        return is_copied
     new_link = LINK_PATH.with_name(".caveau.new")
     new_link.unlink(missing_ok=True)
     new_link.symlink_to(target)
@@ -63,8 +75,19 @@ def install() -> bool:
     return True
 
 
+def _warn_if_damaged_copy() -> None:
+    """A setup that runs from the copy has no source for a new one."""
+    copy = Path(sys.prefix)
+    if copy.parent == COPIES_DIRECTORY and not checksums.is_intact(copy):
+        try:
+            origin = origin_executable(copy)
+        except (OSError, ValueError, KeyError):
+            origin = "~/caveau/bin/caveau"
+        terminal.warn(f"The copy of Caveau in {copy} is damaged. To replace it, run: sudo {origin} setup")
+
+
 def is_current() -> bool:
-    """Return whether ``install`` would change nothing."""
+    """Return whether ``install`` would change nothing, unless it finds damage."""
     target = executable_path() if is_usable() else _copy_directory(dict(_files_to_copy())) / "bin" / "caveau"
     return LINK_PATH.resolve() == target.resolve()
 
@@ -74,7 +97,7 @@ def is_usable() -> bool:
     locations = Path(sys.prefix).resolve(), _PACKAGE
     if Path(sys.prefix) not in _PACKAGE.parents and _PACKAGE.parent != Path(sysconfig.get_path("purelib")).resolve():
         return False  # a checkout, whose files change under a running server
-    return not any(_is_hidden(location) or _is_writable_by_others(location) for location in locations)
+    return not any(is_hidden(location) or _is_writable_by_others(location) for location in locations)
 
 
 def remove_old_copies() -> None:
@@ -97,7 +120,7 @@ def executable_path() -> Path:
     return Path(sysconfig.get_path("scripts"), "caveau")
 
 
-def _is_hidden(path: Path) -> bool:
+def is_hidden(path: Path) -> bool:
     """Return whether the service cannot read ``path``, because of its sandbox or of restrictive permissions."""
     directories = path, *path.parents
     return any(Path(directory) in directories for directory in _SANDBOXED_DIRECTORIES) or any(
@@ -111,43 +134,38 @@ def _is_writable_by_others(path: Path) -> bool:
 
 
 def _copy_directory(files: dict[Path, Path]) -> Path:
+    """The directory is named after a fingerprint of the files, so that an identical copy is reused."""
     state = [(str(name), source.stat().st_size, source.stat().st_mtime_ns) for name, source in sorted(files.items())]
     return COPIES_DIRECTORY / hashlib.sha256(repr([sys.version, __version__, state]).encode()).hexdigest()[:12]
 
 
-def _copy_installation() -> Path:
-    """Copy this installation to a root-owned virtual environment, and return the path of its executable.
-
-    The directory is named after a fingerprint of the files, so an existing identical copy is reused.
-    """
-    files = dict(_files_to_copy())
-    destination = _copy_directory(files)
-    if not exists(destination):
-        staging = destination.with_name(f"{destination.name}.new")
-        shutil.rmtree(staging, ignore_errors=True)
-        venv.create(staging, symlinks=True)
-        library = staging / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
-        for name, source in files.items():
-            (library / name).parent.mkdir(parents=True, exist_ok=True)
-            shutil.copy2(source, library / name)
-            compiled = Path("__pycache__", f"{source.stem}.{sys.implementation.cache_tag}.pyc")
-            # compiling all takes minutes on a Raspberry Pi
-            if source.suffix == ".py" and exists(source.parent / compiled):
-                (library / name.parent / compiled.parent).mkdir(exist_ok=True)
-                shutil.copy2(source.parent / compiled, library / name.parent / compiled)
-        _update_version(library)
-        record_origin(staging, executable_path())
-        subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
-        for entry in staging.rglob("*"):
-            if not entry.is_symlink():
-                entry.chmod(0o755 if is_directory(entry) else 0o644)
-                os.chown(entry, 0, 0)
-        launcher = staging / "bin" / "caveau"
-        launcher.write_text(_LAUNCHER_SCRIPT.format(python=destination / "bin" / "python"))
-        launcher.chmod(0o755)
-        os.sync()  # much faster than syncing thousands of files one by one
-        replace_durably(staging, destination)
-    return destination / "bin" / "caveau"
+def _copy_installation(files: dict[Path, Path], destination: Path) -> None:
+    """Copy this installation to a root-owned virtual environment, which replaces any at ``destination``."""
+    staging = destination.with_name(f"{destination.name}.new")
+    shutil.rmtree(staging, ignore_errors=True)
+    venv.create(staging, symlinks=True)
+    library = staging / "lib" / f"python{sys.version_info[0]}.{sys.version_info[1]}" / "site-packages"
+    for name, source in files.items():
+        (library / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(source, library / name)
+        compiled = Path("__pycache__", f"{source.stem}.{sys.implementation.cache_tag}.pyc")
+        # compiling all takes minutes on a Raspberry Pi
+        if source.suffix == ".py" and exists(source.parent / compiled):
+            (library / name.parent / compiled.parent).mkdir(exist_ok=True)
+            shutil.copy2(source.parent / compiled, library / name.parent / compiled)
+    _update_version(library)
+    record_origin(staging, executable_path())
+    subprocess.run([sys.executable, "-m", "compileall", "-q", "-j0", library], check=False)  # noqa: S603  # ours
+    for entry in staging.rglob("*"):
+        if not entry.is_symlink():
+            entry.chmod(0o755 if is_directory(entry) else 0o644)
+            os.chown(entry, 0, 0)
+    launcher.write(staging, destination, origin=executable_path())
+    checksums.record(staging)
+    os.sync()  # much faster than syncing thousands of files one by one
+    if exists(destination):  # ``remove_old_copies`` deletes it
+        destination.rename(tempfile.mkdtemp(prefix="damaged-", dir=COPIES_DIRECTORY))
+    replace_durably(staging, destination)
 
 
 def _update_version(library: Path) -> None:

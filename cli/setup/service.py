@@ -31,6 +31,8 @@ Description=Caveau secrets server
 Type=notify
 ExecStart={command}
 ExecReload=/bin/kill -HUP $MAINPID
+ExecStopPost=-/bin/sh -c '[ "$$SERVICE_RESULT" != exit-code ] || "$$0" -P -m caveau version >/dev/null 2>&1 || \\
+  echo "Caveau cannot run. Install it again with the current Python, and then repeat caveau setup."' "{python}"
 Restart=on-failure
 RestartSec=5
 TimeoutStopSec=30
@@ -105,7 +107,8 @@ class SystemdService:
                     write_private(file, text.encode(), 0o644)
         else:
             command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
-            write_private(self._unit, _USER_UNIT.format(command=command).encode(), 0o644)
+            text = _USER_UNIT.format(command=command, python=_escape_unit_word(sys.executable))
+            write_private(self._unit, text.encode(), 0o644)
             if not exists(self._linger_file):  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
                     run_tool("loginctl", "enable-linger", self._linger_file.name)
@@ -253,10 +256,11 @@ def _is_raspberry_pi() -> bool:
         return False
 
 
-def run_tool(*command: str) -> None:
-    """Run a system command. Raises CommandError with its error output if it is missing or fails."""
+def run_tool(*command: str) -> str:
+    """Run a system command, and return its output. Raises CommandError if it is missing or fails."""
     if not shutil.which(command[0]):
         raise CommandError(f"{command[0]} is not installed")
     result = subprocess.run(command, capture_output=True, text=True, check=False)  # noqa: S603  # ours
     if result.returncode:
         raise CommandError(f"{' '.join(command)}: {result.stderr.strip() or f'exit code {result.returncode}'}")
+    return result.stdout

@@ -55,6 +55,11 @@ def record_origin(copy: Path, executable: Path) -> None:
     (copy / _ORIGIN_FILE).write_text(json.dumps(origin))
 
 
+def origin_executable(copy: Path) -> str:
+    """Return the executable of the installation that ``copy`` was made from. Raises OSError and ValueError."""
+    return str(json.loads((copy / _ORIGIN_FILE).read_text())["executable"])
+
+
 def _installer() -> list[str]:
     """Return the command, without the requirements, of the tool that manages this Python environment."""
     prefix = Path(sys.prefix)

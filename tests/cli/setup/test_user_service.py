@@ -10,6 +10,7 @@ import caveau
 import pytest
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU, READ, parse_credentials
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 
@@ -72,6 +73,15 @@ def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
     machine.run("sed", "-i", 's/^RELEASE = .*/RELEASE = "99.0.0"/', version)  # only on that machine
     machine.ann(f"{CAVEAU} setup -yes")
     assert machine.ann(PROCESS) != before
+
+
+@pytest.mark.slow
+def test_the_journal_explains_a_missing_python(machine):
+    machine.run("mv", sys.executable, f"{sys.executable}.away")  # only on that machine
+    machine.ann("systemctl --user restart caveau || true")
+    until(lambda: ": Caveau cannot run. Install it again" in machine.run("journalctl"))
+    machine.run("mv", f"{sys.executable}.away", sys.executable)
+    machine.ann("systemctl --user reset-failed; systemctl --user restart caveau")
 
 
 @pytest.mark.slow
