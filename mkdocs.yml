@@ -112,6 +112,7 @@ nav:
       - API reference: []
       - configuration.md
       - server-reference.md
+      - manual-setup.md
       - compatibility.md
       - advisories.md
       - benchmarks.md

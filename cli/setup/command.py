@@ -31,6 +31,7 @@ from . import (
     report,
 )
 from .address_change import AddressChange
+from .backup_disk import BackupDisk
 from .endpoint import Endpoint, check_flags
 from .local_server import LocalServer
 from .private_server import PrivateServer, private_server
@@ -42,6 +43,13 @@ from .undo import undo
 
 _FLAGS = (
     Flag("allow-incomplete", "bool", "With -restore, accept a snapshot that was taken of damaged storage."),
+    Flag(
+        "backup-disk",
+        "string",
+        "Also save a daily snapshot on the disk or USB stick that is mounted at this directory, and verify the first "
+        "one. With sudo, a disk that is not in /etc/fstab is from then on mounted whenever it is plugged in.",
+        placeholder="directory",
+    ),
     Flag(
         "delete-data", "bool", "With -undo, also delete all secrets, snapshots and key files, including the unseal key."
     ),
@@ -70,7 +78,8 @@ _FLAGS = (
         "notify",
         "bool",
         "Prompt for an Apprise URL, such as one for ntfy or e-mail, send a test message, and report the server's "
-        "problems there from now on. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
+        "problems there from now on. In a terminal, also prompt for a heartbeat URL, which reveals a server that is "
+        "down. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
         sensitive=True,
     ),
     Flag(
@@ -164,7 +173,7 @@ def _setup(run: Invocation, site: Site) -> int:
         os.umask(0o022)  # the service and other users read most files; those with keys have modes of their own
     plan.check_preconditions(site)
     snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
-    complete = configuration.is_generated(site) and not exists(site.password_file)
+    complete = configuration.is_complete(site)
     has_data = exists(site.data) and any(site.data.iterdir())
     if not snapshot:
         _check_no_data_is_missing(site, complete=complete, has_data=has_data)
@@ -177,7 +186,8 @@ def _setup(run: Invocation, site: Site) -> int:
     resets_password = run.flags.get_bool("new-password") and not snapshot  # a restore never changes credentials
     if notifies := run.flags.get_bool("notify"):
         notifications.check_config(site)
-    if change or resets_password or notifies or (snapshot and not replaces_data):
+    disk = BackupDisk.find(site, path) if (path := run.flags.get_string("backup-disk")) else None
+    if change or disk or resets_password or notifies or (snapshot and not replaces_data):
         plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
@@ -197,10 +207,12 @@ def _setup(run: Invocation, site: Site) -> int:
               flush=True)  # fmt: skip
     if notifies:
         print(f"\nThis stores a URL for notifications in {site.notify_urls}, and restarts the server.", flush=True)
+    if disk:
+        print(disk.describe(), flush=True)
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
     key = _ask_unseal_key(run, site) if not exists(site.unseal_key) and (snapshot or exists(site.config_file)) else ""
-    notify_url = notifications.ask_url(run) if notifies else ""
+    notify_urls = notifications.ask_urls(run, site) if notifies else None
     if snapshot:
         change, awaits_snapshot = _restore(run, site, snapshot, key, change, complete=complete, has_data=has_data)
         changed = True
@@ -215,9 +227,10 @@ def _setup(run: Invocation, site: Site) -> int:
         configuration.write_secret(site, site.password_file, configuration.generate_password())
     if change:
         _write_endpoint(site, change.new)
-    if notify_url:
-        notifications.store(site, notify_url)
-    _start(run, site, snapshot, change, restart=changed or bool(change) or notifies, awaits_snapshot=awaits_snapshot)
+    if notify_urls:
+        notifications.store(site, notify_urls)
+    restart = changed or bool(change) or notifies
+    _start(run, site, snapshot, change, disk, restart=restart, awaits_snapshot=awaits_snapshot)
     return 0
 
 
@@ -321,8 +334,8 @@ def _write_endpoint(site: Site, endpoint: Endpoint) -> None:
 
 
 def _start(
-    run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, *, restart: bool,
-    awaits_snapshot: bool,
+    run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, disk: BackupDisk | None, *,
+    restart: bool, awaits_snapshot: bool,
 ) -> None:  # fmt: skip
     """Start the configured server, perform the steps that need its API, and print the closing message.
 
@@ -337,7 +350,7 @@ def _start(
     is_new_machine = not exists(site.ca_file)  # this may also finish an interrupted restore
     with private_server(site) as private:
         service = runner
-        if (logs_in or change) and isinstance(runner, ChildProcessService):  # this saves two starts
+        if (logs_in or change or disk) and isinstance(runner, ChildProcessService):  # this saves two starts
             service, local_server = private, private.admin
         service.start(restart=restart)
         try:
@@ -368,14 +381,29 @@ def _start(
                 tasks += _save_ca_certificate(site, local_server, service, host)
             if snapshot or is_new_machine:
                 _remove_forbidden_names(site, local_server, service)
+            if site.system:
+                write_private(report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode(), 0o644)
+            if disk:  # last, so that a faulty disk leaves a finished server
+                with private.replacing(service):
+                    _back_up(site, private, disk)
+                local_server.wait_until_ready(service)
         finally:
             service.finish()
-    if site.system:
-        write_private(report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode(), 0o644)
     if change or snapshot:
         print(report.address_steps(site, local_server, runner, tasks))
+    elif disk and not logs_in:
+        print(runner.status_message())
     else:
         print(report.next_steps(site, local_server, runner))
+    if (snapshot or is_new_machine or run.flags.get_bool("notify")) and (advice := notifications.advice(site)):
+        print(f"\n{advice}")
+
+
+def _back_up(site: Site, server: PrivateServer, disk: BackupDisk) -> None:
+    disk.prepare()
+    with recovery.root_access(site, server):
+        file = disk.take_snapshot(site, server.admin.client)
+    print(f"\nSaved and verified {file}\nTo restore it, you need the unseal key. Do not store the key on that disk.\n")
 
 
 def _store_address(site: Site, server: PrivateServer, change: AddressChange, *, is_restored: bool) -> list[str]:

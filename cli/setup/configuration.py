@@ -41,6 +41,15 @@ def is_generated(site: Site) -> bool:
     return exists(site.config_file) and site.config_file.read_text(errors="replace").startswith(_GENERATED_MARKER)
 
 
+def is_complete(site: Site) -> bool:
+    """Return whether a setup has finished on this machine.
+
+    The password file also exists after an interrupted ``-new-password``. The first setup saves the CA's certificate
+    only after it has deleted that file.
+    """
+    return is_generated(site) and (not exists(site.password_file) or exists(site.ca_file))
+
+
 def write_missing_files(site: Site, endpoint: Endpoint) -> None:
     """Write the missing files: the unseal key, the initial password, and last the configuration.
 
@@ -56,6 +65,7 @@ def write_missing_files(site: Site, endpoint: Endpoint) -> None:
         return
     if not exists(site.unseal_key):
         write_secret(site, site.unseal_key, secrets.token_hex(32))
+    site.ca_file.unlink(missing_ok=True)  # of an earlier server; see ``is_complete``
     write_secret(site, site.password_file, generate_password())
     write_secret(site, site.config_file, render(site, endpoint))
 

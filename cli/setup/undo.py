@@ -9,7 +9,7 @@ from pathlib import Path
 from ...framework.host.paths import exists
 from ..errors import CommandError
 from ..invocation import Invocation
-from . import certificate_sync, configuration, installation, report
+from . import backup_mount, certificate_sync, configuration, installation, report
 from .service import run_tool, select_service
 from .site import SERVICE_USER, Site
 
@@ -30,6 +30,7 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
         return 0
     if site.system:
         certificate_sync.remove_units()
+        backup_mount.remove_units()
         report.PROFILE_PATH.unlink(missing_ok=True)
     runner.remove()
     if delete_data:

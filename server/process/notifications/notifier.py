@@ -12,6 +12,7 @@ from ....framework.problems import AdvanceNotice
 from ...cluster.ha_lock import HaLock
 from ...config import ServerConfig
 from .delivery import check_urls, deliver
+from .heartbeat import send_heartbeat
 from .history import EXITED, SEALED, UNDELIVERED, History
 from .history_file import HistoryFile, history_path
 from .message import compose
@@ -23,8 +24,6 @@ _log = logging.getLogger("caveau.server.notifications")
 
 _CHECK_SECONDS = 0.25, 15.0  # the shortest and longest interval, for a very short and for an ordinary delay
 _HEARTBEAT_INTERVAL_SECONDS = 60.0
-_HEARTBEAT_TIMEOUT_SECONDS = 10.0
-_UNKNOWN_CHECK_BODY = b"OK (not found)"  # healthchecks.io sends it with status 200
 _SAVE_TIMEOUT_SECONDS = 2.0
 _URL_CHECK_SECONDS = 300.0, 86400.0  # after a failed and a successful check, each of which starts a process
 _UNUSABLE_URL = "notification_url"
@@ -113,19 +112,8 @@ class Notifier:
             await asyncio.to_thread(self._file.save, self._history)
 
     async def _send_heartbeat(self) -> None:
-        from ....framework.clients.http_client import TransportError
-        from ....framework.clients.stdlib_http_client import StdlibHttpClient
-
-        job = self._core.problems.job("heartbeat")
-        try:
-            response = await StdlibHttpClient().request(
-                "GET", self._config.heartbeat_url, timeout=_HEARTBEAT_TIMEOUT_SECONDS, max_redirects=3, retries=None
-            )
-        except TransportError as error:
-            return job.fail(f"the heartbeat could not be sent: {error}")
-        if response.body.strip() == _UNKNOWN_CHECK_BODY:
-            return job.fail("the heartbeat URL names a check that does not exist")
-        return job.clear() if response.status < 300 else job.fail(f"the heartbeat URL returned {response.status}")
+        job, error = self._core.problems.job("heartbeat"), await send_heartbeat(self._config.heartbeat_url)
+        return job.fail(error) if error else job.clear()
 
 
 def notify_of_exit(config: ServerConfig) -> None:

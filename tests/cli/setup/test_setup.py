@@ -20,6 +20,7 @@ from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.tools import require_namespaces
+from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.heavy
 
@@ -156,6 +157,38 @@ def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
 
 @pytest.mark.peer
 @pytest.mark.slow
+def test_a_missing_python_is_explained_and_ends_the_restarts(machine):
+    remedy = f"and then run: sudo {CAVEAU} setup"
+    machine.run("sh", "-c", "cd /usr/local/lib/caveau/*/bin && mv python away")
+    machine.run("systemctl", "restart", "caveau", check=False)
+    assert remedy in machine.run("sh", "-c", "caveau status 2>&1", check=False)
+    until(lambda: remedy in machine.run("journalctl", "--identifier=caveau"))
+    assert machine.run("systemctl", "is-active", "caveau", check=False) == "failed\n"
+    machine.run("sh", "-c", "cd /usr/local/lib/caveau/*/bin && mv away python && systemctl start caveau")
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_the_installed_command_keeps_its_name_and_its_environment(machine):
+    assert "/usr/local/bin/vault runs" in machine.run(
+        "sh", "-c", "rm -f /usr/local/bin/vault; caveau link-vault"
+    )
+    assert machine.run("sh", "-lc", "env db.url=x vault run -secret=secret/wifi -- printenv db.url") == "x\n"
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_a_damaged_copy_is_replaced(machine):
+    library = "/usr/local/lib/caveau/*/lib/*/site-packages/cryptography/hazmat/bindings/_rust.abi3.so"
+    machine.run("sh", "-c", f"systemctl stop caveau && truncate -s 1M {library}; systemctl start caveau", check=False)
+    until(lambda: "program files may be damaged" in machine.run("journalctl"))
+    assert "is damaged. Replacing it" in machine.run(CAVEAU, "setup", "-yes")
+    assert machine.run("sh", "-lc", READ) == "hunter2"
+    assert len(machine.run("ls", "/usr/local/lib/caveau").split()) == 1
+
+
+@pytest.mark.peer
+@pytest.mark.slow
 def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
     """Only the snapshot and the credentials that the owner saved remain of the lost machine."""
     machine.run("sh", "-lc", "caveau operator raft snapshot save /root/saved.snap")
@@ -168,6 +201,7 @@ def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
         new.run(*restore, text="0" * 64, check=False)  # a wrong key must not be stored
         output = new.run(*restore, text=machine.kept["Unseal key"])
         assert parse_credentials(output) == {}
+        assert "Notifications are off" in output
         new.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
         assert new.run("sh", "-lc", READ) == "hunter2"
         new.run("systemctl", "restart", "caveau")
@@ -335,6 +369,8 @@ def test_a_failed_restore_leaves_the_earlier_state_or_a_restored_server(manual_s
     assert "cannot be decrypted with this unseal key" in manual_setup(*restore, text="0" * 64).stderr
     assert "its data is intact" in manual_setup(*restore, text=key).stderr
     assert not key_file.exists()
+    (config / "admin.password").write_text("from an interrupted -new-password")
+    assert "its data is intact" in manual_setup(*restore, text=key).stderr
 
     (state / "data").rename(home / "old-data")
     config.rename(home / "old-config")
@@ -387,6 +423,7 @@ def test_another_server_is_left_alone(manual_setup, home, existing, message):
     (["-name=https://a"], "-name must be"),
     (["-name=a b"], "-name must be"),
     (["-new-name=vault.lan"], "already set up"),
+    (["-backup-disk=/usr/share"], "none is mounted at /usr/share"),
     (["-port=80"], "-port must be"),
     (["-delete-data"], "needs -undo"),
     (["-allow-incomplete"], "needs -restore"),

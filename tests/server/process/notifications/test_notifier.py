@@ -38,8 +38,8 @@ pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 @pytest.fixture
 async def start(tmp_path, monkeypatch):
-    for name in ("_SAVE_TIMEOUT_SECONDS", "_HEARTBEAT_TIMEOUT_SECONDS"):
-        monkeypatch.setattr(notifier, name, 120)  # The machine may be busy.
+    monkeypatch.setattr(notifier, "_SAVE_TIMEOUT_SECONDS", 120)  # The machine may be busy.
+    monkeypatch.setattr("caveau.server.process.notifications.heartbeat._TIMEOUT_SECONDS", 120)
     store = SqliteStore(tmp_path / "caveau.db")
     await store.open()
     servers = []

@@ -1,0 +1,140 @@
+"""The systemd units that mount the backup disk when it is plugged in, and let the system service write to it."""
+
+from __future__ import annotations
+
+import json
+import os
+import pwd
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ...framework.host.files import sync_path, write_private
+from ...framework.host.paths import exists, is_file, list_directory
+from ..errors import CommandError
+from .installation import is_hidden
+from .service import run_tool
+from .site import SERVICE_USER
+
+MOUNT_IT_YOURSELF = "Make sure that the disk is mounted after each boot, for example in /etc/fstab."
+_UNITS = Path("/etc/systemd/system")
+_DROP_IN = _UNITS / "caveau.service.d" / "backup-disk.conf"
+_MARKER = "# Written by caveau setup -backup-disk.\n"
+# This must name the mount point. For a directory below it, systemd makes a bind mount, which outlasts "umount".
+_DROP_IN_TEXT = "[Unit]\nAfter={unit}\n\n[Service]\nReadWritePaths=-{path}\n"
+_MOUNT_TEXT = """[Unit]
+Description=Backup disk for Caveau
+BindsTo={device_unit}
+
+[Mount]
+What={device}
+Where={path}
+Options={options}
+# Also release a disk that was pulled out while it was in use.
+LazyUnmount=yes
+
+[Install]
+WantedBy={device_unit}
+"""
+_TYPES_WITHOUT_OWNERS = ("vfat", "exfat")
+
+
+class Mount(NamedTuple):
+    """A mounted disk. ``device`` is its stable name, or "" if mounting it is left to the owner."""
+
+    path: Path
+    type: str
+    device: str
+
+    @classmethod
+    def find(cls, path: Path) -> Mount:
+        """Raises CommandError if the service cannot use this mount point."""
+        if is_hidden(path.parent) or not re.fullmatch(r"[\w./+-]+", str(path)):
+            raise CommandError(
+                f"The service cannot use {path}, because it is in a private directory or has special characters. "
+                "Unmount the disk, and mount it at a path such as /mnt/backup.",
+                1,
+            )
+        listing = run_tool("findmnt", "--json", "--list", "--output=FSTYPE,UUID,FSROOT", f"--mountpoint={path}")
+        mount = json.loads(listing)["filesystems"][-1]
+        device = f"/dev/disk/by-uuid/{mount['uuid']}"
+        is_ours = mount["fsroot"] == "/" and exists(Path(device)) and not _is_configured_by_owner(path)
+        return cls(path, mount["fstype"], device if is_ours else "")
+
+    def describe(self) -> str:
+        if not self.device:
+            return MOUNT_IT_YOURSELF
+        private = " Only root and the server will have access to it." if self.type in _TYPES_WITHOUT_OWNERS else ""
+        return f"The disk will be mounted at {self.path} whenever it is plugged in.{private}"
+
+    def give_to_service(self, directory: Path) -> None:
+        """Install the units, and create ``directory`` for the stopped service. Raises CommandError and OSError."""
+        user, unit = pwd.getpwnam(SERVICE_USER), _unit_name(self.path, "mount")
+        has_owners = self.type not in _TYPES_WITHOUT_OWNERS
+        options = "nofail,nosuid,nodev" + ("" if has_owners else f",uid={user.pw_uid},gid={user.pw_gid},umask=077")
+        if self.device and not has_owners and self.path.stat().st_uid != user.pw_uid:
+            run_tool("umount", str(self.path))  # "remount" ignores these options
+            run_tool("mount", "-o", options, self.device, str(self.path))
+        self._create_directory(directory, user)
+
+        remove_units()  # of an earlier disk
+        if self.device:
+            device_unit = _unit_name(self.device, "device")
+            text = _MOUNT_TEXT.format(device=self.device, device_unit=device_unit, path=self.path, options=options)
+            write_private(_UNITS / unit, (_MARKER + text).encode(), 0o644)
+            run_tool("systemctl", "enable", "--quiet", "--no-reload", unit)
+        _DROP_IN.parent.mkdir(exist_ok=True)
+        write_private(_DROP_IN, (_MARKER + _DROP_IN_TEXT.format(unit=unit, path=self.path)).encode(), 0o644)
+        manual = _DROP_IN.with_name("backup.conf")  # from the guide of 0.5.0; it keeps the disk from being ejected
+        if is_file(manual) and manual.read_text() == f"[Service]\nReadWritePaths=-{directory}\n":
+            manual.unlink()
+        run_tool("systemctl", "daemon-reload")
+
+    def _create_directory(self, directory: Path, user: pwd.struct_passwd) -> None:
+        directory.mkdir(mode=0o700, exist_ok=True)
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        try:
+            # Snapshots from another machine may have another user ID.
+            for name in (".", *(name for name in os.listdir(descriptor) if name.endswith(".snap"))):
+                with suppress(PermissionError):  # FAT and some network file systems
+                    os.chown(name, user.pw_uid, user.pw_gid, dir_fd=descriptor, follow_symlinks=False)
+        finally:
+            os.close(descriptor)
+        with suppress(OSError):  # not every file system can sync a directory
+            sync_path(self.path)
+        try:
+            run_tool("runuser", "-u", SERVICE_USER, "--", "test", "-w", str(directory))
+        except CommandError:
+            advice = f"Check the permissions of {self.path}, and that it is not mounted read-only"
+            if self.type in _TYPES_WITHOUT_OWNERS:
+                advice = (
+                    f"Add uid={SERVICE_USER},umask=077 to the disk's options if it is in /etc/fstab. Unmount it "
+                    f"everywhere, and mount it at {self.path}"
+                )
+            raise CommandError(
+                f"The user {SERVICE_USER} cannot write to {directory}. {advice}. Then run this command again.", 1
+            ) from None
+
+
+def remove_units() -> None:
+    """Delete the units, but leave the disk mounted. The caller reloads systemd. Raises CommandError and OSError."""
+    for unit in filter(_is_generated, list_directory(_UNITS, "*.mount")):
+        run_tool("systemctl", "disable", "--quiet", "--no-reload", unit.name)
+        unit.unlink()
+    _DROP_IN.unlink(missing_ok=True)
+
+
+def _is_configured_by_owner(path: Path) -> bool:
+    with suppress(CommandError):  # there is no such entry
+        return bool(run_tool("findmnt", "--fstab", f"--mountpoint={path}"))
+    unit = _UNITS / _unit_name(path, "mount")
+    return exists(unit) and not _is_generated(unit)
+
+
+def _is_generated(unit: Path) -> bool:
+    return is_file(unit) and unit.read_text(errors="replace").startswith(_MARKER)
+
+
+def _unit_name(path: Path | str, suffix: str) -> str:
+    return run_tool("systemd-escape", "--path", f"--suffix={suffix}", str(path)).strip()

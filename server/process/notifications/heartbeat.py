@@ -1,0 +1,20 @@
+"""The request that tells a monitor that the server is working."""
+
+from __future__ import annotations
+
+_TIMEOUT_SECONDS = 10.0
+_UNKNOWN_CHECK_BODY = b"OK (not found)"  # healthchecks.io sends it with status 200
+
+
+async def send_heartbeat(url: str) -> str:
+    """Request the URL. Returns why that failed, without the URL, or ""."""
+    from ....framework.clients.http_client import TransportError
+    from ....framework.clients.stdlib_http_client import StdlibHttpClient
+
+    try:
+        response = await StdlibHttpClient().request("GET", url, timeout=_TIMEOUT_SECONDS, max_redirects=3, retries=None)
+    except TransportError as error:
+        return f"the heartbeat could not be sent: {error}"
+    if response.body.strip() == _UNKNOWN_CHECK_BODY:
+        return "the heartbeat URL names a check that does not exist"
+    return "" if response.status < 300 else f"the heartbeat URL returned {response.status}"

@@ -1,0 +1,89 @@
+"""``caveau setup -backup-disk``, on a server that 0.5.0 has set up with a second disk as its guide said."""
+
+import json
+
+import pytest
+from caveau.tests.cli.setup.machine import Machine
+from caveau.tests.cli.setup.test_setup import CAVEAU, LOG_IN, parse_credentials
+from caveau.tests.support import released
+from caveau.tests.support.waiting import until
+
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
+
+AUTO = "sys/storage/raft/snapshot-auto"
+PLUG_IN = "mount --bind /run/stick /mnt/backup"
+OLD_GUIDE = rf"""
+install -d -o caveau -m 700 /mnt/backup/caveau
+mkdir -p /etc/systemd/system/caveau.service.d
+printf '[Service]\nReadWritePaths=-/mnt/backup/caveau\n' >/etc/systemd/system/caveau.service.d/backup.conf
+systemctl daemon-reload && systemctl restart caveau
+until caveau token lookup; do sleep 0.2; done
+caveau write {AUTO}/config/disk storage_type=local interval=12h retain=20 path_prefix=/mnt/backup/caveau
+"""
+
+
+class Home(Machine):
+    def shell(self, script, **options):
+        return self.run("sh", "-lc", f"set -e; {script}", **options)
+
+    def read(self, path):
+        return json.loads(self.shell(f"caveau read -format=json {path}"))["data"]
+
+    def take_snapshot(self):
+        """Return the error, or ""."""
+        before = self.read(f"{AUTO}/status/disk")["last_snapshot_end"]
+        self.shell(f"caveau write -f {AUTO}/config/disk")
+        until(lambda: self.read(f"{AUTO}/status/disk")["last_snapshot_end"] != before)
+        return self.read(f"{AUTO}/status/disk")["last_snapshot_error"]
+
+
+@pytest.fixture(scope="module")
+def machine(tmp_path_factory):
+    old = released.command(released.V0_5)
+    with Home(tmp_path_factory.mktemp("machines") / "home") as booted:
+        booted.shell("mount --make-rshared /")  # as systemd does outside containers
+        password = parse_credentials(booted.run(*old, "setup", "-yes"))["Password"]
+        booted.shell(f"{LOG_IN}; mkdir -p /run/stick /mnt/backup; {PLUG_IN}; {OLD_GUIDE}", PASSWORD=password)
+        yield booted
+
+
+def test_an_upgrade_keeps_the_schedules(machine):
+    paths = f"{AUTO}/config/daily", f"{AUTO}/config/disk"
+    before = [machine.read(path) for path in paths]
+    assert "the server restarts" in machine.run(CAVEAU, "setup", "-yes")
+    assert [machine.read(path) for path in paths] == before
+    assert machine.take_snapshot() == ""
+
+
+def test_the_flag_takes_over_the_schedule_and_ends_with_a_snapshot(machine):
+    before = machine.read(f"{AUTO}/config/disk")
+    for _ in range(2):  # The second time, no setting changes.
+        old_files = machine.run("ls", "/run/stick/caveau").split()
+        output = machine.run("caveau", "setup", "-yes", "-backup-disk=/mnt/backup")
+        *kept, new = machine.run("ls", "/run/stick/caveau").split()
+        assert (kept, f"Saved and verified /mnt/backup/caveau/{new}" in output) == (old_files, True)
+    assert machine.read(f"{AUTO}/config/disk") == before | {"local_mount_point": "/mnt/backup"}
+
+
+@pytest.mark.parametrize("then", ["true", "systemctl restart caveau; until caveau token lookup; do sleep 0.2; done"])
+def test_a_missing_disk_is_a_problem_until_it_returns(machine, then):
+    machine.shell(f"umount /mnt/backup; install -d -o caveau /mnt/backup/caveau; {then}")
+    assert "no disk is mounted at /mnt/backup" in machine.take_snapshot()
+    assert machine.read("sys/problems")["problems"]
+    assert machine.run("ls", "-A", "/mnt/backup/caveau") == ""
+    machine.shell(PLUG_IN)
+    assert machine.take_snapshot() == ""
+    assert machine.read("sys/problems")["problems"] == []
+
+
+def test_a_full_disk_fails_the_setup_and_leaves_the_server_running(machine):
+    machine.shell("mkdir /mnt/small; mount -t tmpfs -o size=4k none /mnt/small")
+    with pytest.raises(RuntimeError, match=r"The backup on /mnt/small failed: .*does not fit"):
+        machine.run("caveau", "setup", "-yes", "-backup-disk=/mnt/small")
+    machine.run("systemctl", "is-active", "caveau")
+
+
+def test_undo_leaves_the_snapshots_on_the_disk(machine):
+    machine.run(CAVEAU, "setup", "-undo", "-delete-data", "-yes")
+    assert machine.run("find", "/etc/systemd/system", "-name", "*backup*") == ""
+    assert machine.run("ls", "/run/stick/caveau")
