@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
-from ....framework.host.files import describe_os_error, replace_durably
+from ....framework.host.files import describe_os_error, replace_durably, sync_path
 from ....framework.host.paths import is_mount_point, list_directory
 from ....framework.records import record_class
 
@@ -128,6 +128,9 @@ class LocalDirectory:
         from ....storage.large_files import remove_gradually
 
         await self._run_pruning_step(remove_gradually, self.path / name)
+        # FAT has no journal. After a power cut, the file could return, and share its blocks with a later snapshot.
+        with contextlib.suppress(OSError):  # not every file system can sync a directory
+            await asyncio.to_thread(sync_path, self.path)
 
     async def _run_pruning_step(self, step: Callable[[Path], T], path: Path) -> T:
         """Run a file operation for pruning in a thread, converting OSError to StoreError."""

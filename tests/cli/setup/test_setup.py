@@ -170,9 +170,7 @@ def test_a_missing_python_is_explained_and_ends_the_restarts(machine):
 @pytest.mark.peer
 @pytest.mark.slow
 def test_the_installed_command_keeps_its_name_and_its_environment(machine):
-    assert "/usr/local/bin/vault runs" in machine.run(
-        "sh", "-c", "rm -f /usr/local/bin/vault; caveau link-vault"
-    )
+    assert "/usr/local/bin/vault runs" in machine.run("sh", "-c", "rm -f /usr/local/bin/vault; caveau link-vault")
     assert machine.run("sh", "-lc", "env db.url=x vault run -secret=secret/wifi -- printenv db.url") == "x\n"
 
 
