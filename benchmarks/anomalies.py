@@ -152,11 +152,10 @@ def measure_report(count: int) -> None:
 
 def measure_server(rounds: int = 8, seconds: int = 2) -> None:
     """Compare the CPU time per read of two servers, one with anomaly detection and one without."""
-    from compare import LOADS, MANY_CONNECTIONS, alternating, prepare, run
+    from load import MANY_CONNECTIONS, READ, alternating, prepare, run
     from servers import CAVEAU, Server
 
     log = 'audit "file" "main" {{\n  options {{\n    file_path = "{}/audit.log"\n  }}\n}}\n'
-    load = next(load for load in LOADS if load.name == "KV v2 read")
     with tempfile.TemporaryDirectory() as directory, ExitStack() as cleanup:
         servers, tokens = [], {}
         for name, extra_config in (("with", ""), ("without", "anomaly_detection {\n  disabled = true\n}\n")):
@@ -175,7 +174,7 @@ def measure_server(rounds: int = 8, seconds: int = 2) -> None:
         for round_ in range(rounds):
             for server in alternating(servers, round_):
                 before = server.cpu_seconds()
-                sample = run(server, tokens[server.name], load, MANY_CONNECTIONS, seconds)
+                sample = run(server, tokens[server.name], READ, MANY_CONNECTIONS, seconds)
                 spent[server.name].append((server.cpu_seconds() - before) / (sample.rate * seconds) * 1e6)
     for name, values in spent.items():
         print(f"{name:<8} {median(values):.1f} us of CPU time per read ({min(values):.1f} to {max(values):.1f})")

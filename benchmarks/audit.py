@@ -15,12 +15,12 @@ import tempfile
 from pathlib import Path
 from statistics import median
 
-from compare import LOADS, MANY_CONNECTIONS, Load, prepare, run
+from load import KV1_READ, MANY_CONNECTIONS, READ, WRITE, Load, prepare, run
 from servers import CAVEAU, Server
 
 TARGET = 0.6  # of the throughput of KV reads at 32 connections
 CELLS: tuple[tuple[Load, int], ...] = tuple(
-    (LOADS[index], count) for index in (1, 3, 4) for count in (1, MANY_CONNECTIONS)
+    (load, count) for load in (KV1_READ, READ, WRITE) for count in (1, MANY_CONNECTIONS)
 )
 
 

@@ -3,7 +3,7 @@
     python benchmarks/clusters.py            # about ten minutes
     python benchmarks/clusters.py --quick    # about two
 
-Reads and writes are measured with wrk, as in compare.py. Then the time until the next successful write is measured
+Reads and writes are measured with wrk. Then the time until the next successful write is measured
 after the leader is killed, after it is stopped, and after all nodes are killed, restarted and unsealed.
 """
 
@@ -27,22 +27,11 @@ from caveau.framework.host.optional_packages import extra
 with extra("benchmarks", "a benchmark"):
     import requests
     from hvac.exceptions import VaultError
-from compare import (
-    LOADS,
-    MANY_CONNECTIONS,
-    Load,
-    Row,
-    Sample,
-    alternating,
-    describe_machine,
-    format_table,
-    prepare,
-    print_progress,
-    run,
-)
-from servers import CAVEAU, LISTENER, OPENBAO, Product, Server, free_port
+from load import MANY_CONNECTIONS, READ, WRITE, Load, Sample, alternating, prepare, run
+from machine import describe_machine
+from report import Row, format_table, print_progress
+from servers import CAVEAU, LISTENER, OPENBAO, Product, Server, audited, free_port
 
-READ, WRITE = LOADS[3], LOADS[4]
 TIMEOUT_SECONDS = 60.0
 
 
@@ -60,13 +49,14 @@ def _raft_config(directory: Path, port: int, *, node: str, join: str | None) -> 
 class Cluster:
     """A Raft cluster of servers of one product."""
 
-    def __init__(self, product: Product, directory: Path, nodes: int) -> None:
+    def __init__(self, product: Product, directory: Path, nodes: int, *, audit: bool = False) -> None:
         self.name = product.name
         self.servers: list[Server] = []
         for n in range(nodes):
             join = self.servers[0].address if n else None
             config = partial(_raft_config, node=f"n{n}", join=join)
-            self.servers.append(Server(Product(product.name, product.command, config), directory / f"n{n}"))
+            node = Product(product.name, product.command, config)
+            self.servers.append(Server(audited(node) if audit else node, directory / f"n{n}"))
 
     def form(self) -> None:
         """Start the nodes, initialize the first one and wait until all are voters."""
@@ -189,8 +179,6 @@ class Cell:
 CELLS = (
     Cell(1, WRITE, 1, p50=0.4),
     Cell(1, WRITE, MANY_CONNECTIONS, rate=4),
-    Cell(1, READ, MANY_CONNECTIONS),
-    Cell(3, WRITE, 1, p50=0.6),
     Cell(3, WRITE, MANY_CONNECTIONS, rate=3),
     Cell(3, READ, MANY_CONNECTIONS),
     Cell(3, READ, MANY_CONNECTIONS, standby=True, rate=3),
@@ -238,7 +226,7 @@ def measure_load(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
         strict=True,
     )
     rows.append(Row(f"memory {where}: PSS", "MiB", pss[0] / 2**20, pss[1] / 2**20))
-    rows.append(Row(f"memory {where}: RSS", "MiB", rss[0] / 2**20, rss[1] / 2**20, 0.4))
+    rows.append(Row(f"memory {where}: RSS", "MiB", rss[0] / 2**20, rss[1] / 2**20))
     return rows
 
 

@@ -1,4 +1,4 @@
-"""Compare how fast Caveau and OpenBao issue dynamic PostgreSQL credentials on this machine, as in compare.py.
+"""Compare how fast Caveau and OpenBao issue dynamic PostgreSQL credentials on this machine.
 
     python benchmarks/databases.py            # about a minute
     python benchmarks/databases.py --quick    # a few seconds
@@ -18,7 +18,9 @@ from pathlib import Path
 from statistics import median
 
 from caveau.tests.support.postgresql import Cluster, cluster
-from compare import Load, Row, Sample, alternating, describe_machine, format_table, run
+from load import Load, Sample, alternating, run
+from machine import describe_machine
+from report import Row, format_table
 from servers import CAVEAU, OPENBAO, Server
 
 CONNECTIONS = 16
@@ -33,7 +35,7 @@ REMOVE = """DO $$ DECLARE name text; BEGIN
         END;
     END LOOP;
 END $$"""
-CREDS = Load("creds", "GET", "/v1/database/creds/app", spread=False)
+CREDS = Load("creds", "GET", "/v1/database/creds/app", keys=0)
 
 
 def prepare(server: Server, postgresql: Cluster) -> None:

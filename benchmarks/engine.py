@@ -10,12 +10,14 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TypeVar
 
-from compare import MANY_CONNECTIONS, SECRET, Load, Row, describe_machine, format_table
+from load import MANY_CONNECTIONS, SECRET, Load
+from machine import describe_machine
+from report import Row, format_table
 from servers import Server, enable_kv_v2
 
 Plan = TypeVar("Plan")
 
-READ = Load("KV v2 read", "GET", "/v1/kv/data/app", spread=False)
+READ = Load("KV v2 read", "GET", "/v1/kv/data/app", keys=0)
 MAX_SLOWDOWN = 2.0  # p99 of reads under background work, relative to idle
 
 
@@ -51,7 +53,7 @@ def repeating(work: Callable[[], object]) -> Iterator[None]:
         raise RuntimeError("the background work never completed")
 
 
-def slowdown_rows(idle: list[float], busy: list[float], work: str) -> list[Row]:
+def slowdown_rows(idle: list[float], busy: list[float], work: str, target: float | None = MAX_SLOWDOWN) -> list[Row]:
     """Return the rows that compare the p99 of reads when idle and during ``work``. The inputs are microseconds per
     product.
     """
@@ -59,7 +61,7 @@ def slowdown_rows(idle: list[float], busy: list[float], work: str) -> list[Row]:
     return [
         Row(f"{READ.name}, {MANY_CONNECTIONS} conn: p99", "ms", *(us / 1000 for us in idle)),
         Row(f"the same while {work}", "ms", *(us / 1000 for us in busy)),
-        Row("ratio of the two", "x", *slower, MAX_SLOWDOWN, absolute=True),
+        Row("ratio of the two", "x", *slower, target, absolute=True),
     ]
 
 

@@ -15,7 +15,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from beside import LoadClient
-from compare import prepare
+from load import prepare
 from servers import CAVEAU, OPENBAO, Server, audited
 
 PRODUCTS = tuple(map(audited, (CAVEAU, replace(CAVEAU, name="caveau, raft", config=OPENBAO.config), OPENBAO)))

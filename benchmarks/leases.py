@@ -30,7 +30,7 @@ from caveau.server.core import Core
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.sqlite import SqliteStore
-from compare import describe_machine
+from machine import describe_machine
 from servers import CAVEAU, Server
 
 TYPE = "lease-bench"

@@ -1,4 +1,4 @@
-"""Compare the login throughput of Caveau and OpenBao on this machine, as in compare.py.
+"""Compare the login throughput of Caveau and OpenBao on this machine.
 
     python benchmarks/logins.py            # about four minutes
     python benchmarks/logins.py --quick    # half a minute
@@ -6,7 +6,7 @@
 
 It measures AppRole logins for service and batch tokens, and JWT logins of 100 users. The secret ID has unlimited uses,
 because with a use limit OpenBao rejects nearly all of 32 concurrent logins. Rounds, storage and fairness are as in
-compare.py. With --pods, that many pods instead log in to Caveau concurrently with the Kubernetes auth method.
+README.md. With --pods, that many pods instead log in to Caveau concurrently with the Kubernetes auth method.
 """
 
 from __future__ import annotations
@@ -26,9 +26,11 @@ from statistics import median
 import aiohttp
 import jwt
 from caveau.tests.auth.kubernetes_api import kubernetes_api
-from compare import MANY_CONNECTIONS, NAMES, Load, Row, Sample, alternating, describe_machine, format_table, run
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from load import MANY_CONNECTIONS, NAMES, Load, Sample, alternating, run
+from machine import describe_machine
+from report import Row, format_table
 from servers import CAVEAU, OPENBAO, Server
 
 SERVICE, BATCH = "approle login", "approle login, batch token"
@@ -48,7 +50,7 @@ def prepare(server: Server) -> dict[str, Load]:
         client.write_data(path, data={"token_policies": "bench", "token_ttl": "2h", "token_type": kind})
         ids = {"role_id": client.read(f"{path}/role-id")["data"]["role_id"]}
         ids["secret_id"] = client.write_data(f"{path}/secret-id")["data"]["secret_id"]
-        loads[name] = Load(name, "POST", "/v1/auth/approle/login", writes=True, spread=False, body=json.dumps(ids))
+        loads[name] = Load(name, "POST", "/v1/auth/approle/login", writes=True, keys=0, body=json.dumps(ids))
     for name, algorithm in JWTS.items():
         path = f"auth/{algorithm}"
         public, bodies = signed_logins(algorithm)
@@ -59,9 +61,7 @@ def prepare(server: Server) -> dict[str, Load]:
         for body in bodies:  # the first login of a user creates their entity
             client.write_data(f"{path}/login", data=json.loads(body))
         first, *more = bodies
-        loads[name] = Load(
-            name, "POST", f"/v1/{path}/login", writes=True, spread=False, body=first, extra_bodies=tuple(more)
-        )
+        loads[name] = Load(name, "POST", f"/v1/{path}/login", writes=True, keys=0, body=first, extra_bodies=tuple(more))
     return loads
 
 

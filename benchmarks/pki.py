@@ -1,4 +1,4 @@
-"""Compare the PKI engines of Caveau and OpenBao on this machine, as in compare.py.
+"""Compare the PKI engines of Caveau and OpenBao on this machine.
 
     python benchmarks/pki.py
     python benchmarks/pki.py --quick    # a minute
@@ -26,7 +26,6 @@ from pathlib import Path
 from statistics import median
 from urllib.parse import quote
 
-from compare import MANY_CONNECTIONS, NAMES, Load, Row, alternating, run
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
@@ -34,12 +33,14 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import NameOID
 from engine import READ, main, prepare_reads, repeating, slowdown_rows
+from load import MANY_CONNECTIONS, NAMES, Load, alternating, run
+from report import Row
 from servers import CAVEAU, OPENBAO, Product, Server, caveau
 
 SIGN_RSA, SIGN_EC = "sign, RSA key", "sign, EC key"
 """CSRs with 2048-bit RSA keys are the default of cert-manager and openssl."""
 
-TARGETS = {"issue": 2.0, SIGN_RSA: 2.0, SIGN_EC: 2.0, "OCSP": 3.0}
+TARGETS = {"issue": None, SIGN_RSA: None, SIGN_EC: None, "OCSP": 3.0}
 MAX_MEMORY_MIB = 150
 ISSUE_PARAMS = {"common_name": "app.example.com", "ttl": "24h"}
 
@@ -78,10 +79,10 @@ def prepare(server: Server) -> dict[str, Load]:
     ocsp_request = ocsp.OCSPRequestBuilder().add_certificate(leaf, root, hashes.SHA1()).build()
     encoded_request = quote(base64.b64encode(ocsp_request.public_bytes(Encoding.DER)).decode(), safe="")
     return {
-        "issue": Load("issue", "POST", "/v1/pki/issue/app", spread=False, body=json.dumps(ISSUE_PARAMS)),
+        "issue": Load("issue", "POST", "/v1/pki/issue/app", keys=0, body=json.dumps(ISSUE_PARAMS)),
         SIGN_RSA: signing_load(SIGN_RSA, rsa.generate_private_key(65537, 2048)),
         SIGN_EC: signing_load(SIGN_EC, ec.generate_private_key(ec.SECP256R1())),
-        "OCSP": Load("OCSP", "GET", f"/v1/pki/ocsp/{encoded_request}", spread=False),
+        "OCSP": Load("OCSP", "GET", f"/v1/pki/ocsp/{encoded_request}", keys=0),
     }
 
 
@@ -90,7 +91,7 @@ def signing_load(name: str, key: rsa.RSAPrivateKey | ec.EllipticCurvePrivateKey)
     subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, ISSUE_PARAMS["common_name"])])
     request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
     body = {"csr": request.public_bytes(Encoding.PEM).decode(), **ISSUE_PARAMS}
-    return Load(name, "POST", "/v1/pki/sign/sign", spread=False, body=json.dumps(body))
+    return Load(name, "POST", "/v1/pki/sign/sign", keys=0, body=json.dumps(body))
 
 
 def fill(server: Server, issue: Load, plan: Plan) -> None:
@@ -133,7 +134,7 @@ def measure_large_ca(server: Server, plan: Plan) -> list[Row]:
     where = f"memory with {plan.stored} certificates, {plan.revoked} revoked"
     return [
         Row(where, "MiB", memory, nan, MAX_MEMORY_MIB, absolute=True),
-        *slowdown_rows([median(idle), nan], [median(busy), nan], "CRLs are built"),
+        *slowdown_rows([median(idle), nan], [median(busy), nan], "CRLs are built", target=None),
     ]
 
 

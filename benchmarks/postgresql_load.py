@@ -3,7 +3,7 @@
     python benchmarks/postgresql_load.py            # about a minute and a half
     python benchmarks/postgresql_load.py --quick    # one round of one second
 
-Both clusters have a file audit device, and are loaded alternately with wrk, as in compare.py.
+Both clusters have a file audit device, and are loaded alternately with wrk.
 benchmarks/README.md describes the method.
 """
 
@@ -15,9 +15,9 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from statistics import median
 
-from clusters import READ, WRITE
-from compare import Load, alternating, prepare, print_progress, run
+from load import READ, WRITE, Load, alternating, prepare, run
 from postgresql_clusters import PostgresqlCluster, markdown_table, parse_options, report_targets, running_clusters
+from report import print_progress
 from servers import process_tree_cpu_seconds
 
 CONNECTIONS = 30  # can be divided equally among three servers

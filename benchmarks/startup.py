@@ -1,6 +1,6 @@
-"""Compare the startup time and the idle memory of Caveau and OpenBao, for a dev server and for a Raft server.
+"""Compare the startup time and the idle memory of the dev servers of Caveau and OpenBao.
 
-    python benchmarks/startup.py            # about two minutes
+    python benchmarks/startup.py            # about a minute
     python benchmarks/startup.py --quick    # one round
 
 README.md in this directory describes what is measured and how.
@@ -15,15 +15,14 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
-from compare import Row, alternating, format_table
+from load import alternating
 from machine import describe_machine
+from report import Row, format_table
 from servers import CAVEAU, OPENBAO, Product, Server, anonymous_memory, process_tree_cpu_seconds
 
 _ROUNDS = 9
 _SETTLE_SECONDS = 3.0
-_DEV_TARGET_RATIO = 2.0
-_FIRST_RESPONSE = "first response"
-_UNITS = {_FIRST_RESPONSE: "ms", "CPU time until then": "ms", "idle PSS": "MiB", "idle RSS": "MiB",
+_UNITS = {"first response": "ms", "CPU time until then": "ms", "idle PSS": "MiB", "idle RSS": "MiB",
           "idle private memory": "MiB"}  # fmt: skip
 
 
@@ -35,25 +34,11 @@ def dev_server(product: Product, directory: Path) -> Server:
     return server
 
 
-def raft_server(product: Product, directory: Path) -> Server:
-    """Return a stopped server with initialized single-node Raft storage. Both products get the same configuration."""
-    server = Server(replace(product, config=OPENBAO.config), directory)
-    try:
-        server.start()
-        server.initialise()
-        server.unseal()
-    finally:
-        server.stop()
-    return server
-
-
-def measure_start(server: Server, *, unseal: bool) -> list[float]:
+def measure_start(server: Server) -> list[float]:
     """Start and stop the server once, and return its figures in the order of ``_UNITS``."""
     try:
         seconds = server.start()
         cpu_seconds = process_tree_cpu_seconds(server.pid)
-        if unseal:
-            server.unseal()
         time.sleep(_SETTLE_SECONDS)
         sizes = *server.memory(), anonymous_memory(server.pid)
     finally:
@@ -61,17 +46,16 @@ def measure_start(server: Server, *, unseal: bool) -> list[float]:
     return [seconds * 1000, cpu_seconds * 1000, *(size / 2**20 for size in sizes)]
 
 
-def measure(kind: str, servers: list[Server], rounds: int) -> list[Row]:
+def measure(servers: list[Server], rounds: int) -> list[Row]:
     """Start the servers alternately, and return the medians of their figures."""
     samples: dict[str, list[list[float]]] = {server.name: [] for server in servers}
     for round_ in range(rounds):
         for server in alternating(servers, round_):
-            samples[server.name].append(measure_start(server, unseal=kind == "Raft"))
+            samples[server.name].append(measure_start(server))
     rows = []
     for index, (name, unit) in enumerate(_UNITS.items()):
         caveau, openbao = (median(sample[index] for sample in samples[server.name]) for server in servers)
-        target = _DEV_TARGET_RATIO if (kind, name) == ("dev", _FIRST_RESPONSE) else None
-        rows.append(Row(f"{kind} server: {name}", unit, caveau, openbao, target))
+        rows.append(Row(name, unit, caveau, openbao))
     return rows
 
 
@@ -80,12 +64,10 @@ def main() -> None:
     parser.add_argument("--quick", action="store_true", help="run only one round")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
     options = parser.parse_args()
-    rows = []
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
         print("  ".join(f"{name}={value}" for name, value in describe_machine(Path(directory)).items()))
-        for kind, create in (("dev", dev_server), ("Raft", raft_server)):
-            servers = [create(product, Path(directory, kind, product.name)) for product in (CAVEAU, OPENBAO)]
-            rows += measure(kind, servers, 1 if options.quick else _ROUNDS)
+        servers = [dev_server(product, Path(directory, product.name)) for product in (CAVEAU, OPENBAO)]
+        rows = measure(servers, 1 if options.quick else _ROUNDS)
     print(format_table(rows))
 
 

@@ -1,4 +1,4 @@
-"""Compare the transit engines of Caveau and OpenBao on this machine, as in compare.py.
+"""Compare the transit engines of Caveau and OpenBao on this machine.
 
     python benchmarks/transit.py            # about eight minutes
     python benchmarks/transit.py --quick    # half a minute
@@ -22,8 +22,9 @@ from pathlib import Path
 from statistics import median
 from uuid import uuid4
 
-from compare import MANY_CONNECTIONS, NAMES, Load, Row, Sample, alternating, run
 from engine import READ, main, prepare_reads, repeating, slowdown_rows
+from load import MANY_CONNECTIONS, NAMES, Load, Sample, alternating, run
+from report import Row
 from servers import OPENBAO, Server, caveau
 
 TEXT = base64.b64encode(b"x" * 64).decode()
@@ -62,7 +63,7 @@ def prepare(server: Server) -> dict[str, Load]:
         ("sign/rsa-2048", {"input": TEXT}),
     )
     return {
-        name: Load(name, "POST", f"/v1/transit/{path}", spread=False, body=json.dumps(body))
+        name: Load(name, "POST", f"/v1/transit/{path}", keys=0, body=json.dumps(body))
         for name, (path, body) in zip(TARGETS, bodies, strict=True)
     }
 

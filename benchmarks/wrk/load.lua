@@ -2,29 +2,35 @@
 --
 -- KEYS > 0 spreads the requests over PATH/0 .. PATH/KEYS-1, in order and then again from the start. If it is 0,
 -- several bodies are sent in turn.
--- The token comes from VAULT_TOKEN, so that it never shows in a process list. The requests are built
--- once, before the clock starts. At the end one JSON line goes to stderr:
--- latencies in microseconds, errors by kind ("status" counts answers over 399).
+-- The tokens come from VAULT_TOKEN, so that they never show in a process list. They are separated by spaces, and
+-- are used in turn. The requests are built once, before the clock starts. At the end one JSON line goes to stderr:
+-- latencies in microseconds, errors by kind ("status" counts responses over 399).
 
-local requests, position = {}, 0
+local requests, tokens, sent = {}, {}, 0
+
+-- Stores the text of a request before and after its token.
+local function add(method, path, body)
+  requests[#requests + 1] = { wrk.format(method, path, nil, body):match("^(.-)<token>(.*)$") }
+end
 
 function init(args)
   local method, path = args[1], args[2]
   local keys, body = tonumber(args[3] or "0"), args[4]
-  local headers = { ["X-Vault-Token"] = os.getenv("VAULT_TOKEN") }
-  if body then headers["Content-Type"] = "application/json" end
+  for token in os.getenv("VAULT_TOKEN"):gmatch("%S+") do tokens[#tokens + 1] = token end
+  tokens[1] = tokens[1] or ""
+  wrk.headers["X-Vault-Token"] = "<token>"
+  if body then wrk.headers["Content-Type"] = "application/json" end
   if keys == 0 then
-    requests[1] = wrk.format(method, path, headers, body)
-    for more = 5, #args do requests[more - 3] = wrk.format(method, path, headers, args[more]) end
+    add(method, path, body)
+    for more = 5, #args do add(method, path, args[more]) end
   end
-  for key = 0, keys - 1 do
-    requests[key + 1] = wrk.format(method, path .. "/" .. key, headers, body)
-  end
+  for key = 0, keys - 1 do add(method, path .. "/" .. key, body) end
 end
 
 function request()
-  position = position % #requests + 1
-  return requests[position]
+  local parts, token = requests[sent % #requests + 1], tokens[sent % #tokens + 1]
+  sent = sent + 1
+  return parts[1] .. token .. parts[2]
 end
 
 function done(summary, latency)
