@@ -12,7 +12,7 @@ _REMEDY = """\
 Caveau cannot run, because Python {version} is missing, as after an upgrade of the operating system.
 Your data is not affected. Repeat the installation in Caveau's README, and then run: sudo {origin} setup"""
 _SHELL_SCRIPT = """\
-#!{shell}
+#!{interpreter}
 [ -x {python} ] && exec {script} "$0" "$@"
 printf '%s\\n' {remedy} >&2
 exit {status}
@@ -45,7 +45,7 @@ def write(staging: Path, destination: Path, *, origin: Path) -> None:
     words = {"python": python, "script": destination / script, "remedy": remedy, "status": _EXIT_STATUS}
     quoted = {name: shlex.quote(str(word)) for name, word in words.items()}
     for file, text in (
-        (staging / "bin" / "caveau", _SHELL_SCRIPT.format(shell=shell, **quoted)),
+        (staging / "bin" / "caveau", _SHELL_SCRIPT.format(interpreter=shell, **quoted)),
         (staging / script, _PYTHON_SCRIPT.format(version=version, **words)),
     ):
         file.parent.mkdir(exist_ok=True)
