@@ -19,6 +19,7 @@ from ..config import ListenerConfig
 from . import response_memory
 from .head_cache import HeadCache
 from .http_request import HTTP_1_1, HttpRequest
+from .outbox import Outbox
 from .parsing import BadHttp
 from .receiving import RequestReceiver
 from .request_body import NO_BODY
@@ -46,11 +47,12 @@ class Connection(RequestReceiver):
 
     __slots__ = (
         "_idle_since", "_request", "_server", "_task", "closes_next", "exceeded_timeout", "forwarded",
-        "forwarded_limit", "half_closed", "has_no_limit", "on_idle", "request_id", "started_at",
+        "forwarded_limit", "half_closed", "has_no_limit", "on_idle", "outbox", "request_id", "started_at",
     )  # fmt: skip
 
     def __init__(self, server: Server, behind_proxy: tuple[str, int] | None = None) -> None:
         super().__init__(server.loop, server.head_cache, behind_proxy)
+        self.outbox = server.outbox
         self._server = server
         self._task: asyncio.Task[None] | None = None
         self._request: HttpRequest | None = None  # the request that is being handled
@@ -103,6 +105,7 @@ class Connection(RequestReceiver):
 
     def eof_received(self) -> bool:
         """Handle EOF from the client, and return whether to keep the connection open for outstanding responses."""
+        self.outbox.flush()  # it may hold a response
         awaits_response = self._parser.between_requests and (self.next_request is not None or self.is_handling)
         self.half_closed = awaits_response and not (self._discarding or self.file < 0)
         return self.half_closed
@@ -117,6 +120,7 @@ class Connection(RequestReceiver):
                     await self.wait_for_request()
                 elif not await self._serve_next():
                     break
+            self.outbox.flush()  # it may hold the last response
             if not self.half_closed:
                 await self.linger()
         except Exception:
@@ -148,7 +152,8 @@ class Connection(RequestReceiver):
                 or (request.expects_continue and not request.content.is_eof())
             ):
                 response.force_close()
-            await response.send(request)
+            if not response.try_enqueue(request):
+                await response.send(request)
         except ConnectionError:
             return False
         finally:
@@ -160,6 +165,8 @@ class Connection(RequestReceiver):
         self._idle_since = self.loop.time()
         if self.on_idle is not None:
             self.loop.call_soon(self.on_idle, self)
+        if self._unread:
+            self.outbox.flush()  # otherwise the responses to pipelined requests would pile up without backpressure
         self.process_buffered()
         return not self.half_closed or self.next_request is not None
 
@@ -201,7 +208,7 @@ class Connection(RequestReceiver):
         transport = self.transport
         if transport is None or self.file < 0 or self.proxied or not self.idle:
             return -1
-        if transport.get_write_buffer_size():
+        if self.outbox.has_pending or transport.get_write_buffer_size():
             return -1
         file = os.dup(self.file)
         self.close()
@@ -260,6 +267,7 @@ class Server:
         self.limit = limit
         self.connections: set[Connection] = set()
         self.head_cache = HeadCache()
+        self.outbox = Outbox(self.loop)
         self.on_lost: Callable[[], None] = lambda: None
         self.closing = False
         self._sweeper: asyncio.TimerHandle | None = None
@@ -299,6 +307,7 @@ class Server:
         self.closing = True
         deadline = self.loop.time() + seconds
         while True:
+            self.outbox.flush()
             busy = [connection for connection in self.connections if connection.busy]
             for connection in self.connections.difference(busy):
                 connection.close()

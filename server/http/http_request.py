@@ -12,6 +12,7 @@ from multidict import CIMultiDictProxy
 from ...framework.records import record_class
 from ..access.requests.request import ClientConnection
 from ..config import ListenerConfig
+from .outbox import Outbox
 from .request_body import RequestBody
 from .request_headers import RequestHeaders
 
@@ -70,6 +71,7 @@ class RequestConnection(ClientConnection, Protocol):
     # Sending and receiving
     loop: asyncio.AbstractEventLoop
     transport: asyncio.Transport | None
+    outbox: Outbox
     writing_paused: bool
     half_closed: bool
 
@@ -124,4 +126,5 @@ class HttpRequest:
         if self.expects_continue and self.protocol.transport is not None:
             self.expects_continue = False
             if not self.content.total_bytes:
+                self.protocol.outbox.flush()  # the response to the previous request
                 self.protocol.transport.write(b"HTTP/1.1 100 Continue\r\n\r\n")

@@ -79,6 +79,20 @@ class HttpResponse:
         """Close the connection after this response."""
         self.keep_alive = False
 
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        """Queue the response to be sent with the others from this event loop iteration.
+
+        Returns False if it must be sent with ``send`` instead, because it is large or the last on its connection, or
+        the client has not read the previous ones. Raises ConnectionError if the client has disconnected.
+        """
+        if len(self.body) > SMALL_RESPONSE_BYTES or request.protocol.writing_paused:
+            return False
+        text, transport = self._serialize(request), self._require_transport(request)
+        if not self.keep_alive:
+            return False
+        request.protocol.outbox.enqueue(transport, text)
+        return True
+
     async def send(self, request: HttpRequest) -> None:
         """Send the response, waiting if the client reads slowly. Raises ConnectionError if the client has
         disconnected.
@@ -88,6 +102,7 @@ class HttpResponse:
             await self._send_pieces(request, size, pieces)
             return
         text, transport = self._serialize(request), self._require_transport(request)
+        request.protocol.outbox.flush()  # send earlier pipelined responses first
         transport.write(text)
         if request.protocol.writing_paused:
             await request.protocol.drained()
@@ -95,6 +110,7 @@ class HttpResponse:
     async def _send_pieces(self, request: HttpRequest, size: int, pieces: Iterable[bytes]) -> None:
         """Send the headers and a body of ``size`` bytes, taking each piece only when the client is ready for it."""
         transport, connection, yielder = self._require_transport(request), request.protocol, CooperativeYield()
+        connection.outbox.flush()
         connection.limit_unsent_data()
         transport.write(self._serialize_head(request, f"Content-Length: {size}\r\n"))
         try:
@@ -148,6 +164,9 @@ class BudgetedResponse(HttpResponse):
         super().__init__(status, headers=headers)
         self._held = held
 
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        return False
+
     async def send(self, request: HttpRequest) -> None:
         await self._send_pieces(request, self._held.size, self._held)
 
@@ -167,6 +186,9 @@ class StreamingResponse(HttpResponse):
         self._pieces = pieces
         self.keep_alive = False
 
+    def try_enqueue(self, request: HttpRequest) -> bool:
+        return False
+
     async def send(self, request: HttpRequest) -> None:
         async with contextlib.aclosing(self._pieces):  # type: ignore[type-var]  # generators, all of them
             await self._stream(request)
@@ -177,6 +199,7 @@ class StreamingResponse(HttpResponse):
         """
         transport = self._require_transport(request)
         chunked = request.version != HTTP_1_0
+        request.protocol.outbox.flush()
         transport.write(self._serialize_head(request, "Transfer-Encoding: chunked\r\n" if chunked else ""))
         async for piece in self._pieces:
             if transport.is_closing() or (request.protocol.half_closed and not piece):

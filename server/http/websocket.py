@@ -73,6 +73,7 @@ class WebSocket(StreamingResponse):
             if not transport.is_closing() and transport.get_write_buffer_size() > _MAX_UNSENT_BYTES:
                 transport.abort()  # the client sends pings, and does not read the pongs
 
+        connection.outbox.flush()
         self.keep_alive = True  # the head must not say that the connection closes
         transport.write(self._serialize_head(request, ""))
         self.keep_alive = False

@@ -86,6 +86,7 @@ def drop_connection(request: HttpRequest) -> NoReturn:
     task as if the client had disconnected.
     """
     connection = request.protocol
+    connection.outbox.flush()  # the responses to earlier requests
     if connection.transport is not None:
         connection.transport.abort()
         connection.transport = None
