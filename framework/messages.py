@@ -84,6 +84,12 @@ class Client(Protocol):
         """Name of the token's private storage; empty for a batch token, which has none."""
 
 
+class SecretText(str):
+    """A secret in a response field that is usually public. It is hashed despite ``audit_non_hmac_response_keys``."""
+
+    __slots__ = ()
+
+
 class Advice(str):
     """A warning that only a client that has asked for advice receives, because it would turn Vault's 204 into 200."""
 

@@ -146,9 +146,7 @@ class IntermediateRoutes(CaGenerationBase):
         private = (
             responses.private_key_data(key.private, p.format, p.private_key_format) if exported == "exported" else {}
         )
-        text = responses.format_csr(csr, p.format)
-        if private and p.format == "pem_bundle":
-            text = f"{private['private_key']}\n{text}"
+        text = responses.bundle(p.format, private, responses.format_csr(csr, p.format))
         warnings = await self.url_warnings(
             req.storage,
             " Since this certificate is an intermediate, it might be useful to regenerate this certificate after fixing"

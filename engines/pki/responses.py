@@ -9,6 +9,7 @@ from typing import Any
 from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework.errors import InvalidRequest
+from ...framework.messages import SecretText
 from . import pem
 from .fields import CertificateFormatFields
 from .issuance import IssuedCertificate
@@ -29,7 +30,16 @@ async def archive_data(p: CertificateFormatFields, private: PrivateKey | None, *
         return {}
     from . import pkcs12
 
-    return {"certificate": await asyncio.to_thread(pkcs12.encode, p, private, chain)}
+    # Even an archive without a key would let a reader of the audit log guess its password offline.
+    return {"certificate": SecretText(await asyncio.to_thread(pkcs12.encode, p, private, chain))}
+
+
+def bundle(form: str, private: dict[str, str], text: str, *issuers: str) -> str:
+    """Return a certificate or CSR. ``pem_bundle`` adds the issuers, and the key from ``private_key_data`` if any."""
+    if form != "pem_bundle":
+        return text
+    public = "\n".join([text, *issuers])
+    return SecretText(f"{private['private_key']}\n{public}") if private else public
 
 
 def format_certificate(der: bytes, form: str) -> str:
@@ -58,9 +68,6 @@ def issued_certificate_data(
     encoded_issuers = [
         issuer.pem if form != "der" else format_certificate(issuer.der, form) for issuer in result.issuers
     ]
-    text = format_certificate(result.der, form)
-    if form == "pem_bundle":
-        text = "\n".join([*([private["private_key"]] if private else []), text, *encoded_issuers])
     chain = [
         encoded
         for encoded, issuer in zip(encoded_issuers, result.issuers, strict=True)
@@ -68,7 +75,7 @@ def issued_certificate_data(
     ]
     return {
         **({"ca_chain": chain} if chain else {}),
-        "certificate": text,
+        "certificate": bundle(form, private, format_certificate(result.der, form), *encoded_issuers),
         "expiration": int(result.lifetime.not_after),
         "issuing_ca": result.issuer.pem if form != "der" else format_certificate(result.issuer.der, form),
         "not_before": int(result.lifetime.not_before),

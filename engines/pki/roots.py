@@ -174,7 +174,7 @@ class RootRoutes(CaGenerationBase):
         )
         text = responses.format_certificate(issuer.der, p.format)
         data = {
-            "certificate": "\n".join([private["private_key"], text]) if private and p.format == "pem_bundle" else text,
+            "certificate": responses.bundle(p.format, private, text),
             "expiration": int(issuer.expires_at), "issuer_id": issuer.id, "issuer_name": name, "issuing_ca": text,
             "key_id": key.id, "key_name": key.name, "serial_number": issuer.serial, **private,
         }  # fmt: skip

@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.hmac import HMAC
 from orjson import Fragment
 
 from ...framework.formats import jsontext
+from ...framework.messages import SecretText
 
 _PREFIX = "hmac-sha256:"
 _TIME = re.compile(
@@ -119,8 +120,8 @@ def _hash_value(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_clie
 
 
 def _copy_unhashed(value: Any, hash_fn: Hash, plain_keys: frozenset[str], from_client: bool) -> Any:
-    """Copy a value under one of ``plain_keys``: scalars stay unhashed, but nested objects are hashed as usual."""
-    if isinstance(value, str | int | float):
+    """Copy a value under one of ``plain_keys``: only nested objects and ``SecretText`` are hashed."""
+    if isinstance(value, str | int | float) and not isinstance(value, SecretText):
         return value
     if isinstance(value, list | tuple):
         return [_copy_unhashed(item, hash_fn, plain_keys, from_client) for item in value]

@@ -142,6 +142,23 @@ async def test_lists_can_be_counted_instead_of_shown(audited):
     assert audited.last()["response"]["data"] == {"keys": 1}
 
 
+@pytest.mark.parametrize(("path", "form", "field"), [
+    ("issue/any", "pem_bundle", "certificate"),
+    ("issue/any", "pkcs12_bundle", "certificate"),
+    ("root/generate/exported", "pem_bundle", "certificate"),
+    ("root/generate/exported", "pkcs12_bundle", "certificate"),
+    ("intermediate/generate/exported", "pem_bundle", "csr"),
+])  # fmt: skip
+async def test_a_bundle_with_a_private_key_is_hashed_under_a_non_hmac_key(audited, path, form, field):
+    server, request = audited.server, {"common_name": "example.com", "key_type": "ec"}
+    await audited.enable()
+    await server.call("update", "sys/mounts/pki", {"type": "pki", "config": {"audit_non_hmac_response_keys": [field]}})
+    await server.call("update", "pki/root/generate/internal", request)
+    await server.call("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    response = await server.call("update", f"pki/{path}", request | {"format": form})
+    assert audited.last()["response"]["data"][field] == hashed(audited, response.data[field])
+
+
 async def test_non_hmac_keys_are_not_hashed(audited):
     server = audited.server
     await audited.enable()
