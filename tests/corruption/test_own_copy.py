@@ -163,6 +163,8 @@ def test_an_older_directory_is_served_with_an_alarm_until_that_is_acknowledged(o
     assert owner.start()
     assert newer in owner.problems()["storage_lost_writes"]
     assert newer in owner.node.log
+    owner.restore(owner.take_scheduled_snapshot())  # the newest one, but of the older data
+    assert "storage_lost_writes" in owner.problems()
     owner.call("DELETE", "sys/storage/lost-writes")
     owner.restart()
     assert owner.problems() == {}

@@ -87,11 +87,14 @@ class LostWrites:
             await self._raise(replace(self._alarm, data_time=details))
 
     async def note_restore(self, meta: Mapping[str, Any]) -> None:
-        """End the alarm if a snapshot has raised it, and that one or a later one has now been restored."""
-        cluster_id, _, time = (self._alarm.snapshot if self._alarm else "").partition(" ")
+        """End the alarm if a snapshot has raised it, and one with the same writes has now been restored."""
+        alarm = self._alarm or Alarm()
+        cluster_id, _, time = alarm.snapshot.partition(" ")
         if meta.get("cluster_id") == cluster_id and not meta.get("incomplete"):
             with suppress(KeyError, TypeError, ValueError, StoreError):  # the alarm stays on
-                if datetime.fromisoformat(meta["time"]) >= datetime.fromisoformat(time):
+                reported, restored, raised = map(datetime.fromisoformat, (time, meta["time"], alarm.time))
+                # A snapshot from after the alarm is of the outdated data, although it is the newest one.
+                if reported <= restored <= max(reported, raised):
                     await self._store(None)
                     self._health.clear("lost_writes")
                     _log.info("the restored snapshot has the writes that were reported as lost")
