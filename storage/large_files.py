@@ -102,7 +102,9 @@ def remove_gradually(path: Path) -> None:
 
 def truncate_and_close(descriptor: int) -> None:
     """Truncate an unlinked file in small steps, and then close it. This takes seconds per gigabyte."""
-    size = os.fstat(descriptor).st_size
+    status = os.fstat(descriptor)
+    # The file may still have a name: a hard link in a backup, or the target of a deleted symbolic link.
+    size = 0 if status.st_nlink else status.st_size
     while size > TRUNCATE_STEP_BYTES:
         size -= TRUNCATE_STEP_BYTES
         os.ftruncate(descriptor, size)

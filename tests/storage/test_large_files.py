@@ -1,9 +1,9 @@
-"""How much of a disk a copy may take."""
+"""How much of a disk a copy may take, and how it is deleted."""
 
 import os
 
 import pytest
-from caveau.storage.large_files import check_free_space
+from caveau.storage.large_files import check_free_space, remove_gradually
 from caveau.storage.snapshots.state import build_state
 
 from .full_disk import small_disk
@@ -29,3 +29,11 @@ def test_a_copy_of_unknown_size_stops_before_the_disk_is_full(tmp_path):
     with small_disk(tmp_path, 4 * MIB), pytest.raises(OSError, match="does not fit on the disk"):
         build_state(state, ((b"%d" % number, bytes(500_000)) for number in range(20)))
     assert MIB < state.stat().st_size < 2.1 * MIB
+
+
+@pytest.mark.parametrize("link", [os.link, os.symlink])
+def test_deleting_a_link_leaves_the_other_file_complete(tmp_path, link):
+    (kept := tmp_path / "kept").write_bytes(bytes(3 * MIB))
+    link(kept, tmp_path / "pruned")
+    remove_gradually(tmp_path / "pruned")
+    assert {file.name: file.stat().st_size for file in tmp_path.iterdir()} == {"kept": 3 * MIB}
