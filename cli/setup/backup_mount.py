@@ -13,7 +13,7 @@ from typing import NamedTuple
 from ...framework.host.files import sync_path, write_private
 from ...framework.host.paths import exists, is_file, list_directory
 from ..errors import CommandError
-from .installation import is_hidden
+from .installation import is_hidden, is_sandboxed
 from .service import run_tool
 from .site import SERVICE_USER
 
@@ -50,7 +50,7 @@ class Mount(NamedTuple):
     @classmethod
     def find(cls, path: Path) -> Mount:
         """Raises CommandError if the service cannot use this mount point."""
-        if is_hidden(path.parent) or not re.fullmatch(r"[\w./+-]+", str(path)):
+        if is_sandboxed(path) or is_hidden(path.parent) or not re.fullmatch(r"[\w./+-]+", str(path)):
             raise CommandError(
                 f"The service cannot use {path}, because it is in a private directory or has special characters. "
                 "Unmount the disk, and mount it at a path such as /mnt/backup.",

@@ -122,10 +122,12 @@ def executable_path() -> Path:
 
 def is_hidden(path: Path) -> bool:
     """Return whether the service cannot read ``path``, because of its sandbox or of restrictive permissions."""
-    directories = path, *path.parents
-    return any(Path(directory) in directories for directory in _SANDBOXED_DIRECTORIES) or any(
-        ~directory.stat().st_mode & 0o005 for directory in directories
-    )
+    return is_sandboxed(path) or any(~directory.stat().st_mode & 0o005 for directory in (path, *path.parents))
+
+
+def is_sandboxed(path: Path) -> bool:
+    """Return whether the service's sandbox hides ``path``, or replaces it with a temporary directory."""
+    return any(map(path.is_relative_to, _SANDBOXED_DIRECTORIES))
 
 
 def _is_writable_by_others(path: Path) -> bool:

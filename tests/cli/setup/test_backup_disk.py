@@ -83,6 +83,11 @@ def test_a_full_disk_fails_the_setup_and_leaves_the_server_running(machine):
     machine.run("systemctl", "is-active", "caveau")
 
 
+def test_a_disk_that_the_sandbox_hides_is_rejected(machine):
+    with pytest.raises(RuntimeError, match="The service cannot use /tmp"):
+        machine.run("caveau", "setup", "-yes", "-backup-disk=/tmp")
+
+
 def test_undo_leaves_the_snapshots_on_the_disk(machine):
     machine.run(CAVEAU, "setup", "-undo", "-delete-data", "-yes")
     assert machine.run("find", "/etc/systemd/system", "-name", "*backup*") == ""
