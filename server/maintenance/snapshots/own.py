@@ -135,7 +135,7 @@ class OwnSnapshot(ABC):
         # One from before this start may be the only copy of the lost writes.
         earlier = [file for file in others if has_alarm and file not in self._taken]
         for file in {*others} - {*earlier[:_KEPT_DURING_ALARM], *earlier[-_KEPT_DURING_ALARM:]}:
-            remove_gradually(file)
+            file.unlink(missing_ok=True)  # not gradually, because a backup or a restore may be reading it
             self._taken.discard(file)
 
     @property

@@ -11,7 +11,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
-from ....storage.large_files import remove_gradually
+from ....framework.errors import CaveauError
 from ....storage.sqlite import SqliteStore
 from ...seal.unseal import SealCore
 from .own import OwnSnapshot, Save
@@ -91,14 +91,18 @@ class SqliteOwnSnapshot(OwnSnapshot):
         await self._monitor.check_seal()  # a snapshot that cannot be unsealed must not replace the only other one
         await super()._take(save, reason)
 
-    async def _tidy(self) -> None:
-        # A rekey must lock out the old keys even if there is no space for a new snapshot.
+    async def maintain(self, save: Save) -> None:
+        await super().maintain(save)
+        with suppress(CaveauError, OSError):  # the next call tries again
+            await self._delete_after_rekey()
+
+    async def _delete_after_rekey(self) -> None:
+        """Lock out the old keys even if a new snapshot has failed, or there is no space for one."""
         if (file := self._file) and not (self._is_needed or await self._has_current_keys()):
             await self._monitor.check_seal()  # a damaged root key looks like a new one
             if not self._is_needed:
+                await asyncio.to_thread(file.unlink, missing_ok=True)
                 self._copy = None
-                await asyncio.to_thread(remove_gradually, file)
-        await super()._tidy()
 
     @property
     def _is_needed(self) -> bool:

@@ -1,9 +1,11 @@
 """When ``sqlite`` storage renews its own snapshot. tests/corruption/test_own_copy.py restores one."""
 
 import asyncio
+import gzip
 
 import pytest
 from caveau.server.maintenance.snapshots import own_sqlite
+from caveau.storage import large_files
 from caveau.storage.seal_keys import STORED_ROOT
 from caveau.tests.storage.repair.stores import flip
 
@@ -59,6 +61,25 @@ async def test_no_snapshot_outlives_a_rekey_even_without_space(server, monkeypat
     assert "too little free space" in server.core.problems.of_kind("storage_no_copy")[""].cause
     assert await snapshots_after(server)
     assert not server.core.problems.of_kind("storage_no_copy")
+
+
+async def test_no_snapshot_outlives_a_rekey_while_new_ones_fail(server):
+    assert await snapshots_after(server)
+    await asyncio.to_thread(server.store.scratch.touch)
+    await put(server, "app", "new")
+    assert await snapshots_after(server, 310)
+    assert "has failed" in server.core.problems.of_kind("storage_no_copy")[""].cause
+    await rekey(server)
+    assert not await snapshots_after(server)
+
+
+async def test_a_backup_can_finish_reading_a_replaced_snapshot(server, monkeypatch):
+    monkeypatch.setattr(large_files, "TRUNCATE_STEP_BYTES", 2048)
+    (first,) = await snapshots_after(server)
+    with await asyncio.to_thread(gzip.open, first) as reader:
+        await put(server, "app", "new")
+        assert first not in await snapshots_after(server, 310)
+        assert await asyncio.to_thread(reader.read)
 
 
 @pytest.mark.parametrize("key", [STORED_ROOT, "core/versions"])
