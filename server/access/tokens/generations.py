@@ -121,6 +121,7 @@ class TokenGenerations:
 
     def __init__(self) -> None:
         self._decoded = Memo(lambda key, raw: Generation.load(raw))
+        self._unsaved_expiries: dict[str, float] = {}  # by storage key
 
     async def get(self, view: ReadView, namespace: str, entity_id: str) -> Generation:
         key = _storage_key(namespace, entity_id)
@@ -135,15 +136,23 @@ class TokenGenerations:
 
     async def batch_expiry(self, view: ReadView, namespace: str, entity_id: str) -> float:
         """Return a time by which the entity's batch tokens expire. Releases before 0.6.0 did not record theirs."""
+        key = batch_expiry_key(namespace, entity_id)
+        return max(await self._stored_expiry(view, key), self._unsaved_expiries.get(key, 0))
+
+    async def _stored_expiry(self, view: ReadView, key: str) -> float:
         try:
-            return float(await view.get(batch_expiry_key(namespace, entity_id)) or 0)
+            return float(await view.get(key) or 0)
         except DamagedEntry:  # It only informs a report, so it must prevent neither a revocation nor a login.
             return float("inf")
 
-    async def record_batch_token(self, view: View, token: TokenEntry) -> None:
-        expiry = token.creation_time + token.creation_ttl
-        if await self.batch_expiry(view, token.namespace, token.entity_id) < expiry:
-            view.put(batch_expiry_key(token.namespace, token.entity_id), b"%d" % (expiry + _BATCH_MARGIN_SECONDS))
+    async def record_batch_token(self, view: View, token: TokenEntry, *, can_write: bool) -> None:
+        """Without ``can_write``, the record is only in memory, so that these logins still work on a full disk."""
+        key = batch_expiry_key(token.namespace, token.entity_id)
+        expiry = max(token.creation_time + token.creation_ttl, self._unsaved_expiries.get(key, 0))
+        if not can_write:
+            self._unsaved_expiries[key] = expiry
+        elif await self._stored_expiry(view, key) < expiry:
+            view.put(key, b"%d" % (expiry + _BATCH_MARGIN_SECONDS))
 
 
 def batch_expiry_key(namespace: str, entity_id: str) -> str:

@@ -281,7 +281,7 @@ class TokenStore:
                 entry = entry._replace(extensions={**entry.extensions, GENERATION: generation})
         if entry.type == "batch":
             if entry.entity_id and (entry.role or not entry.parent):  # others are revoked with a session of the entity
-                await self.generations.record_batch_token(view, entry)
+                await self.generations.record_batch_token(view, entry, can_write=not self._barrier.health.has("writes"))
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
             sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
             return entry, BATCH_PREFIX + encode_urlsafe(sealed) + suffix
