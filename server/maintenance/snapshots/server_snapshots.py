@@ -9,6 +9,7 @@ import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import closing, suppress
 from functools import cached_property
+from hmac import compare_digest
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -18,12 +19,14 @@ from ....framework.errors import DamagedFile, InvalidRequest, Sealed, StoreError
 from ....framework.listing import list_recursive
 from ....framework.storage import Snapshots
 from ....framework.toolkit.intact_reads import decrypt_intact
-from ....storage.barrier import CorruptEntry, WrongRootKey
+from ....storage.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
 from ....storage.health import MAX_FINDINGS_PER_KIND
+from ....storage.inmem import InmemStore
 from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually, truncate_and_close
 from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
+from ....storage.seals import WrongSealKey
 from ....storage.snapshots import Archive, Scratch, archive_chunks
 from ....storage.snapshots.archive import SUMS_KEY, incomplete_reason
 from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
@@ -192,7 +195,12 @@ class ServerSnapshots:
                 unpacked = await verify_snapshot(archive, directory)
                 await _check_seal(unpacked, seal.root_key.any_seal_unwraps, _WRONG_SEAL_MESSAGE)
             else:
-                unpacked = await verify_snapshot(archive, directory, precheck=self._check_keys)
+                unpacked = await verify_snapshot(archive, directory, precheck=self._precheck_keys)
+                try:
+                    self._check_keys(unpacked)
+                except InvalidRequest:
+                    if not await self._is_of_this_cluster(unpacked):
+                        raise
                 # A rekey keeps the earlier terms: an older snapshot passes the other checks, but needs old shares.
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             if not allow_incomplete:
@@ -296,6 +304,28 @@ class ServerSnapshots:
             _log.warning(
                 "leadership was lost during the restore, so the node records are those from the snapshot: %s", error
             )
+
+    def _precheck_keys(self, archive: Archive) -> None:
+        """Like ``_check_keys``, but leave a snapshot with a term after the first to ``_is_of_this_cluster``."""
+        if self._seal.uses_shamir or int.from_bytes(archive.sealed[:4]) <= 1:
+            self._check_keys(archive)
+
+    async def _is_of_this_cluster(self, archive: Archive) -> bool:
+        """Return whether the snapshot's own keyring authenticates it, and starts with this server's first key.
+
+        With auto-unseal, a new root key adds a term, which a server with older data lacks. The seal alone proves
+        nothing, because it may also serve other clusters. Whoever has the first key can pass ``_check_keys`` anyway.
+        """
+        config, root, keyring = await asyncio.to_thread(read_entries, archive.state, SEAL_CONFIG, STORED_ROOT, KEYRING)
+        root_key, barrier = self._seal.root_key, Barrier(InmemStore())
+        if not (config and root and keyring and await root_key.current_seal_unwraps(config, root)):
+            return False
+        await barrier.physical.commit({KEYRING: keyring})
+        with suppress(WrongSealKey, WrongRootKey, CorruptEntry, KeyError, ValueError):  # the keys may be malformed
+            await barrier.unseal(await root_key.seal.unwrap(root))
+            has_first_key = compare_digest(barrier.keyring.terms[1].key, self._seal.barrier.keyring.terms[1].key)
+            return has_first_key and barrier.decrypt(SUMS_KEY, archive.sealed) == archive.sums
+        return False
 
     def _check_keys(self, archive: Archive) -> None:
         """Raise InvalidRequest unless this server's keyring decrypts the snapshot's sealed checksums."""
