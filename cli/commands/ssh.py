@@ -44,10 +44,9 @@ def ssh(run: Invocation) -> int:
 def _connect_with_certificate(run: Invocation, user: str) -> int:
     """Have the user's public key signed, and run ssh with the certificate. ``-no-exec`` only prints it."""
     public, private = _key_files(run)
-    principals = run.flags.get_string("valid-principals") or user
-    body = {"public_key": files.read_text(str(public)), "valid_principals": principals, "cert_type": "user"}
+    body = {"public_key": files.read_text(str(public)), "cert_type": "user"}
     with run.on_error(f"failed to sign public key {public}"):
-        secret = _sign_key(run, body) or {}
+        secret = _sign_for_user(run, body, user) or {}
     if run.flags.get_bool("no-exec"):
         return run.print_secret(secret, run.flags.get_string("field"))
     with tempfile.TemporaryDirectory() as directory:
@@ -61,6 +60,24 @@ def _connect_with_certificate(run: Invocation, user: str) -> int:
             known_hosts.write_text(f"@cert-authority {run.flags.get_string('host-key-hostnames')} {key}")
             return _run_ssh(run, [*options, *_host_key_options("yes", str(known_hosts))])
         return _run_ssh(run, [*options, *_host_key_options_from_flags(run)])
+
+
+def _sign_for_user(run: Invocation, body: dict[str, str], user: str) -> Secret | None:
+    """Request a certificate for ``-valid-principals``, or else for the remote user.
+
+    For an account from ``-l`` or ``-o User``, also request the caller's own name, as far as the role allows either.
+    Hosts admit people to a shared account by that name, with ``AuthorizedPrincipalsFile``.
+    """
+    principals = run.flags.get_string("valid-principals")
+    if not principals and not any(argument.startswith(f"{user}@") for argument in run.args):
+        own_name = run.args[0].rpartition("@")[0] or getpass.getuser()
+        for names in (f"{user},{own_name}", own_name) if own_name != user else ():
+            try:
+                return _sign_key(run, body | {"valid_principals": names})
+            except APIError as error:
+                if error.status not in (400, 403):
+                    raise
+    return _sign_key(run, body | {"valid_principals": principals or user})
 
 
 def _sign_key(run: Invocation, body: dict[str, str]) -> Secret | None:
