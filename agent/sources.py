@@ -265,8 +265,15 @@ class Sources:
             with contextlib.suppress(OSError):
                 texts[path] = Path(path).read_text(errors="replace")
         certificate = find_rendered_certificate(texts.pop(destination, ""), texts.values(), dict(key.given))
-        now = time.time()
-        if certificate is None or (due := certificate.time_at(self._config.lease_renewal_threshold)) <= now:
+        if certificate is None:
+            return None
+        now, threshold = time.time(), self._config.lease_renewal_threshold
+        due = certificate.time_at(threshold)
+        with contextlib.suppress(OSError):
+            # A role's not_before_duration can make even a new certificate look due, so each start would replace it.
+            if (rendered := Path(destination).stat().st_mtime) >= due:
+                due = min(rendered + threshold * (certificate.not_after - rendered), certificate.time_at(0.9))
+        if due <= now:
             return None
         return self._certificate_entry(certificate, (due - now) / (certificate.not_after - now))
 
