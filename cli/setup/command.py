@@ -78,7 +78,7 @@ _FLAGS = (
         "notify",
         "bool",
         "Prompt for an Apprise URL, such as one for ntfy or e-mail, send a test message, and report the server's "
-        "problems there from now on. In a terminal, also prompt for a heartbeat URL, which reveals a server that is "
+        "problems there from now on. Without -yes, also prompt for a heartbeat URL, which reveals a server that is "
         "down. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
         sensitive=True,
     ),

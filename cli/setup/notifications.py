@@ -74,7 +74,8 @@ def ask_urls(run: Invocation, site: Site) -> Urls:
     text = run.prompt(_PROMPT.format(keep=keep), lambda reason: reason)
     url = "" if keep and not text.strip() else parse_pasted_url(text)
     _send_test(url or _reference(site))
-    return Urls(url, _ask_heartbeat_url(run, site))
+    # A script that has a terminal, as under ``ssh -t`` or ``expect``, would wait forever at an optional prompt.
+    return Urls(url, "" if run.flags.get_bool("yes") else _ask_heartbeat_url(run, site))
 
 
 def _ask_heartbeat_url(run: Invocation, site: Site) -> str:

@@ -6,6 +6,7 @@ from threading import Thread
 from types import SimpleNamespace
 
 import pytest
+from caveau.cli.flags import Flags
 from caveau.cli.setup import configuration, notifications
 from caveau.cli.setup.endpoint import Endpoint
 from caveau.cli.setup.site import Site, load_config
@@ -43,7 +44,8 @@ def site(tmp_path):
 def test_a_heartbeat_is_tested_before_it_is_stored(site, monitor, monkeypatch, capsys):
     def enter(*lines):
         remaining = iter(lines)
-        notifications.store(site, notifications.ask_urls(SimpleNamespace(prompt=lambda *_: next(remaining)), site))
+        run = SimpleNamespace(prompt=lambda *_: next(remaining), flags=Flags({"yes": False}, frozenset()))
+        notifications.store(site, notifications.ask_urls(run, site))
 
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
     host = f"127.0.0.1:{monitor.server_port}"
