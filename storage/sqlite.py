@@ -29,6 +29,7 @@ from ..framework.host.files import sync_path
 from ..framework.host.paths import exists, list_directory
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
+from ..framework.wire import parse_bool
 from . import digest
 from .checkpoint_scheduler import CheckpointScheduler
 from .data_file import StoredRows, begin_reading, check_structure
@@ -68,7 +69,7 @@ class SqliteStore:
 
     is_only_copy = True
 
-    def __init__(self, path: str | os.PathLike[str]) -> None:
+    def __init__(self, path: str | os.PathLike[str], *, rollback_alarm: bool = False) -> None:
         """Create a store at ``path``.
 
         ``path`` is the database file if it ends in ``.db``, ``.sqlite`` or ``.sqlite3``. Otherwise it is a directory,
@@ -77,6 +78,7 @@ class SqliteStore:
         """
         self.location = Location.of_sqlite(Path(path))
         self._path = self.location.path
+        self.rollback_alarm = rollback_alarm
         self._counter = CommitCounter(0, 0, 0)
         self.index_at_start: int | None = None
         """The number of commits when the store was opened, or None if it was empty."""
@@ -98,12 +100,16 @@ class SqliteStore:
 
     @classmethod
     def from_config(cls, config: Mapping[str, object]) -> Self:
-        """Create the store from its only setting, ``path``. Raises InvalidRequest if that is missing."""
-        warn_of_unknown('storage "sqlite"', config.keys() - {"path"})
+        """Create the store from its settings. Raises InvalidRequest if one is missing or invalid."""
+        warn_of_unknown('storage "sqlite"', config.keys() - {"path", "rollback_alarm"})
         path = config.get("path")
         if not isinstance(path, str) or not path:
             raise InvalidRequest('storage "sqlite" requires path to be set to a directory or a file')
-        return cls(path)
+        try:
+            rollback_alarm = parse_bool(config.get("rollback_alarm", False))
+        except (TypeError, ValueError):
+            raise InvalidRequest('storage "sqlite": rollback_alarm must be true or false') from None
+        return cls(path, rollback_alarm=rollback_alarm)
 
     @property
     def file(self) -> Path:
@@ -235,8 +241,13 @@ class SqliteStore:
 
     @property
     def scratch(self) -> Path:
-        """The directory for temporary snapshot files, next to the database file."""
-        return self._path.with_name(f"{self._path.name}.scratch")
+        """The directory for temporary snapshot files, next to the database file.
+
+        It is hidden, because it can appear at any time, and would make ``cp data/*`` and ``rm data/*`` fail. That of an
+        earlier release is used if it exists, which deletes its leftovers.
+        """
+        visible = self.location.side_file("scratch")
+        return visible if os.path.lexists(visible) else visible.with_name(f".{visible.name}")
 
     async def snapshot(self, path: str) -> int:
         """Copy the store to a new file at ``path`` while commits continue. Return 0, as this store has no commit

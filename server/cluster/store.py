@@ -91,6 +91,10 @@ class ClusterStore(RaftStore):
             )
 
     @property
+    def rollback_alarm(self) -> bool:
+        return True
+
+    @property
     def is_only_copy(self) -> bool:
         return self.driver.is_sole_voter
 

@@ -63,6 +63,8 @@ class Node:
         self.host = "127." + ".".join(str(random.SystemRandom().randrange(1, 255)) for _ in range(3))
         self.data.mkdir(parents=True)
         options = "performance_multiplier = 1" if storage == "raft" else ""
+        if product == "caveau" and storage != "raft":
+            options = "rollback_alarm = true"
         self.config.write_text(_CONFIG.format(storage=storage, data=self.data, options=options, host=self.host))
         self._process = None
         self._connection = http.client.HTTPConnection(self.host, 8200, timeout=60)

@@ -2,7 +2,7 @@
 
 Such a directory is consistent in itself, so only a snapshot can show that it lacks writes. The node serves it anyway,
 because the operator may have replaced it on purpose, but raises the alarm for lost writes, which also stops the
-deletion of snapshots.
+deletion of snapshots. By default, ``sqlite`` storage only logs a warning, because test suites reset it in the same way.
 """
 
 from __future__ import annotations
@@ -42,6 +42,9 @@ class _ComparableStore(Protocol):
 
     @property
     def is_only_copy(self) -> bool: ...
+
+    @property
+    def rollback_alarm(self) -> bool: ...
 
     def index_of(self, meta: Mapping[str, Any]) -> int:
         """Return the number of a snapshot's last write. Raises KeyError or TypeError if it has none of this store."""
@@ -89,6 +92,9 @@ async def compare_with_snapshots(
                     f"The snapshot {file} {data}, so {location.path} was lost or replaced. Unless that was on "
                     "purpose, move the right directory back, or restore the snapshot."
                 )
+                if not store.rollback_alarm:
+                    _log.warning("%s Without rollback_alarm in the storage block, new snapshots replace it.", details)
+                    return
                 await lost_writes.report_newer_snapshot(now, details, meta)
             # Without a record, this log is new, or an earlier release may have started it with a restore.
             if newer or (location.is_raft and not await asyncio.to_thread(accepted_until, location)):

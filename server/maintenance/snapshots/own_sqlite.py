@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
 from ....framework.errors import CaveauError
+from ....framework.problems import AdvanceNotice
 from ....storage.sqlite import SqliteStore
 from ...seal.unseal import SealCore
 from .own import OwnSnapshot, Save
@@ -111,7 +112,7 @@ class SqliteOwnSnapshot(OwnSnapshot):
     def _report(self, obstacle: str) -> None:
         # Damage and failing schedules are reported as problems of their own.
         is_problem = obstacle and not (self._health.damaged or self._has_schedule())
-        cause = f"this node has no recent snapshot from which it could recover: {obstacle}"
+        cause = AdvanceNotice(f"this node has no recent snapshot from which it could recover: {obstacle}")
         self._health.problems.replace("storage_no_copy", {"": cause} if is_problem else {})
 
     def _is_intact(self) -> bool:

@@ -22,7 +22,7 @@ def has_alarm(api):
 
 @compared_with(V0_5)
 def test_an_older_directory_is_still_served_but_reported(release, tmp_path):
-    node = Installation(release, tmp_path, STORAGE)
+    node = Installation(release, tmp_path, STORAGE.replace(" }", ", rollback_alarm = true }"))
     with node.running() as api:
         api.write("cubbyhole/app", {"value": "old"})
     shutil.copytree(tmp_path / "data", tmp_path / "copy")

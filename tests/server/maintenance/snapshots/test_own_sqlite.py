@@ -59,6 +59,7 @@ async def test_no_snapshot_outlives_a_rekey_even_without_space(server, monkeypat
         patched.setattr(own_sqlite, "_MIN_FREE_BYTES", 1 << 60)
         assert not await snapshots_after(server)
     assert "too little free space" in server.core.problems.of_kind("storage_no_copy")[""].cause
+    assert all(problem.is_advance_notice for problem in server.core.problems.current()), "it would stop the heartbeat"
     assert await snapshots_after(server)
     assert not server.core.problems.of_kind("storage_no_copy")
 
