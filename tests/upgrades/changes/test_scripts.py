@@ -1,0 +1,150 @@
+"""Scripts that reset a store, restore a snapshot or run the CLI have the same result as with 0.5.0."""
+
+import getpass
+import os
+import resource
+import shutil
+import subprocess
+from pathlib import Path
+
+import pytest
+import requests
+from caveau.tests.storage.seals.fake_kms import serve_json
+from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.released import V0_5
+from caveau.tests.support.waiting import until
+from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
+
+from .comparison import compared_with
+from .installation import Installation
+from .test_snapshot_schedules import save_schedule
+from .test_sqlite_safety_net import STORAGE, has_alarm
+from .test_unusable_values import run as run
+
+pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_5)]
+
+
+def send_snapshot(api, method, content=None):
+    url, headers = f"{api.server.address}/v1/sys/storage/raft/snapshot", {"X-Vault-Token": api.server.token}
+    return requests.request(method, url, data=content, headers=headers, timeout=120)
+
+
+def test_a_reset_file_store_has_no_alarm(release, tmp_path):
+    node, data = Installation(release, tmp_path, STORAGE), tmp_path / "data"
+    with node.running():
+        pass
+    shutil.copytree(data, tmp_path / "fixture")
+    with node.running() as api:
+        save_schedule(api, tmp_path)
+    shutil.copytree(tmp_path / "fixture", data, dirs_exist_ok=True)
+    with node.running() as api:
+        assert not has_alarm(api)
+        with release.fixed():
+            assert "was lost or replaced" in api.server.log.read_text()
+    for name in ("caveau.sqlite3", "caveau.sqlite3.lock"):
+        (data / name).unlink()
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        assert not has_alarm(api)
+
+
+def test_a_shell_pattern_finds_no_directory_while_a_snapshot_is_processed(release, tmp_path):
+    def upload():
+        yield bytes(1 << 20)
+        until(lambda: any(tmp_path.glob("data/*/*/snapshot")))
+        # Release 0.5.0 had such a directory, but only after a request for a snapshot.
+        with release.fixed():
+            assert subprocess.run(["sh", "-c", "mkdir copy; cp data/* copy"], cwd=tmp_path).returncode == 0
+
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        assert send_snapshot(api, "POST", upload()).status_code == 400
+
+
+@pytest.mark.parametrize("storage", ["file", "raft"])
+def test_a_snapshot_from_after_a_root_key_rotation_needs_no_force(release, tmp_path, storage):
+    (tmp_path / "data").mkdir()
+    with Installation(release, tmp_path, STORAGE.replace("file", storage)).running() as api:
+        earlier = send_snapshot(api, "GET").content
+        for _ in range(2):
+            api.write("sys/rotate/root")
+        api.write("cubbyhole/app", {"value": "later"})
+        later = send_snapshot(api, "GET").content
+        for snapshot in (earlier, later):
+            assert send_snapshot(api, "POST", snapshot).ok
+            api.write("sys/rotate/root")
+        assert api.read("cubbyhole/app") == {"value": "later"}
+    with Installation(release, tmp_path / "same-seal", STORAGE).running() as api:
+        assert "could not verify hash file" in send_snapshot(api, "POST", later).text
+
+
+@pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="only Linux can limit another process")
+def test_a_batch_login_works_while_writes_fail(release, tmp_path):
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        api.log_in("ann", token_type="batch", token_ttl="1m")
+        api.write("auth/userpass/users/ann", {"token_ttl": "3h"})
+        resource.prlimit(api.server.pid, resource.RLIMIT_FSIZE, (0, 0))
+        assert not api.call("POST", "cubbyhole/app", {"value": "new"}).ok
+        assert api.accepts(api.write("auth/userpass/login/ann", {"password": "secret"}, "").auth["client_token"])
+
+
+def test_a_certificate_for_a_shared_account_has_the_callers_name(api, release, run, tmp_path):
+    def principals(allowed):
+        api.write("ssh/roles/people", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": allowed})
+        flags = "-mode=ca", "-role=people", "-public-key-path=key.pub", "-no-exec", "-field=signed_key"
+        certificate = run("ssh", *flags, "localhost", "-l", "shared").stdout.encode()
+        return load_ssh_public_identity(certificate).valid_principals if certificate else []
+
+    api.write("sys/mounts/ssh", {"type": "ssh"})
+    (tmp_path / "key.pub").write_text(api.write("ssh/config/ca", {"key_type": "ssh-ed25519"}).data["public_key"])
+    own_name = getpass.getuser()
+    own, unrestricted, shared = map(principals, (own_name, "*", "shared"))
+    assert own == [own_name.encode()]
+    assert own_name.encode() in unrestricted
+    with release.fixed():
+        assert shared == [b"shared"]
+        assert b"shared" in unrestricted
+
+
+AGENT = """
+auto_auth {
+  method "token_file" { config = { token_file_path = "token" } }
+}
+template {
+  destination = "web.pem"
+  contents    = "{{ with pkiCert `pki/issue/web` `common_name=web` }}{{ .Cert }}{{ .Key }}{{ end }}"
+}
+"""
+
+
+def test_the_agent_reuses_a_new_certificate_that_is_backdated(api, run, tmp_path):
+    def render():
+        assert run("agent", "-config=agent.hcl", "-exit-after-auth").returncode == 0
+        return (tmp_path / "web.pem").read_text()
+
+    api.write("sys/mounts/pki", {"type": "pki"})
+    api.write("pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "not_before_duration": "48h"})
+    api.write("pki/roles/web", {"allow_any_name": True, "key_type": "ec", "not_before_duration": "24h", "ttl": "4h"})
+    (tmp_path / "agent.hcl").write_text(AGENT)
+    (tmp_path / "token").write_text("root")
+    assert render() == render()
+
+
+@pytest.mark.skipif(Path("/run/systemd/system").exists(), reason="would change this machine's own services")
+def test_an_unattended_setup_in_a_terminal_prompts_for_one_url(release, tmp_path):
+    def has_shown(*texts):
+        shown.extend(keyboard.read(1 << 16) or b"")
+        return any(text in shown for text in texts)
+
+    (controller, terminal), shown = os.openpty(), bytearray()
+    os.set_blocking(controller, False)
+    command = [*release.command, "setup", "-yes", "-notify", f"-port={free_port()}"]
+    options = dict.fromkeys(("stdin", "stdout", "stderr"), terminal) | {"env": clean_environment(tmp_path)}
+    with (
+        os.fdopen(terminal, "rb"),
+        serve_json(lambda *_: {}) as receiver,
+        subprocess.Popen(command, cwd=tmp_path, start_new_session=True, **options) as setup,
+        os.fdopen(controller, "r+b", 0) as keyboard,
+    ):
+        until(lambda: has_shown(b"will be hidden"), problem=shown.decode)
+        keyboard.write(f"json://{receiver}\n".encode())
+        until(lambda: has_shown(b"Heartbeat URL") or setup.poll() is not None, problem=shown.decode)
+        assert setup.returncode == 0, shown.decode()
