@@ -11,6 +11,8 @@ relies on three undocumented parts, which a self-check tries at import time.
 
 from __future__ import annotations
 
+import _socket
+import socket
 from collections.abc import Callable, Iterable, Sequence
 from math import inf
 from typing import Any, cast
@@ -28,6 +30,9 @@ with needs("pysyncobj", "Raft consensus"):
     from pysyncobj import SyncObj, SyncObjConf
     from pysyncobj.node import Node
     from pysyncobj.transport import Transport
+
+# On every system, that import replaces this function with one that works only on Windows. Plugins and libraries use it.
+socket.inet_ntop = _socket.inet_ntop
 
 _LibraryMessage = dict[str, Any]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import select
+import socket
 
 import pysyncobj.syncobj
 import pytest
@@ -137,3 +138,7 @@ def test_an_election_neither_blocks_nor_lets_the_library_compact_a_long_and_old_
 
 def test_an_election_is_no_leadership_transfer_by_default():
     assert {request.leadership_transfer for _, request in Node().raft._adapter.start_election()} == {False}
+
+
+def test_other_code_can_still_format_addresses():
+    assert socket.inet_ntop(socket.AF_INET, bytes([127, 0, 0, 1])) == "127.0.0.1"
