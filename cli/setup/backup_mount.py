@@ -25,7 +25,8 @@ _MARKER = "# Written by caveau setup -backup-disk.\n"
 _DROP_IN_TEXT = "[Unit]\nAfter={unit}\n\n[Service]\nReadWritePaths=-{path}\n"
 _MOUNT_TEXT = """[Unit]
 Description=Backup disk for Caveau
-BindsTo={device_unit}
+# With BindsTo, systemd would immediately unmount a new disk that replaces this one.
+StopPropagatedFrom={device_unit}
 
 [Mount]
 What={device}
