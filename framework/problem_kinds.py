@@ -57,6 +57,10 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "This node has no copy from which to heal itself",
         "Make sure that the disk has free space, and repair any damage. The node then makes a new copy.",
     ),
+    "storage_outdated": ProblemKind(
+        "A snapshot is newer than the data",
+        "Copy that snapshot now if you need it. Then run `caveau delete sys/storage/lost-writes`.",
+    ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."
     ),

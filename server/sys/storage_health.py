@@ -61,7 +61,7 @@ class StorageHealthRoutes(RouteGroup):
             "notes": [
                 f"{problem.cause}. {problem.advice}"
                 for problem in monitor.health.problems.current()
-                if problem.kind in ("storage_replaced", "storage_no_copy", "start_files")
+                if problem.kind in ("storage_replaced", "storage_no_copy", "storage_outdated", "start_files")
             ],
             "problems": [
                 {

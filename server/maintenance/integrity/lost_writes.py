@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any
 
 from ....framework.clock import rfc3339
 from ....framework.errors import StoreError
+from ....framework.problems import AdvanceNotice
 from ....storage.health import StorageHealth
 from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ....storage.repair.location import Location
@@ -86,6 +87,10 @@ class LostWrites:
         else:  # the other evidence may be of writes that the snapshot lacks too
             await self._raise(replace(self._alarm, data_time=details))
 
+    def give_notice(self, details: str) -> None:
+        """Tell the owner of a newer snapshot, without changing any status or the pruning of schedules."""
+        self._health.problems.report("storage_outdated", "", AdvanceNotice(details.removesuffix(".")))
+
     async def note_restore(self, meta: Mapping[str, Any]) -> None:
         """End the alarm if a snapshot has raised it, and one with the same writes has now been restored."""
         alarm = self._alarm or Alarm()
@@ -105,7 +110,8 @@ class LostWrites:
         await self._store(alarm)
 
     async def acknowledge(self) -> None:
-        """End the alarm, if there is one. Raises StoreError."""
+        """End the alarm and the notice, if there are any. Raises StoreError."""
+        self._health.problems.clear("storage_outdated")
         if self._alarm is not None:
             await self._store(None)
             self._health.clear("lost_writes")

@@ -2,7 +2,7 @@
 
 Such a directory is consistent in itself, so only a snapshot can show that it lacks writes. The node serves it anyway,
 because the operator may have replaced it on purpose, but raises the alarm for lost writes, which also stops the
-deletion of snapshots. By default, ``sqlite`` storage only logs a warning, because test suites reset it in the same way.
+deletion of snapshots. By default, ``sqlite`` storage only gives a notice, because test suites reset it in the same way.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ async def compare_with_snapshots(
                     "purpose, move the right directory back, or restore the snapshot."
                 )
                 if not store.rollback_alarm:
-                    _log.warning("%s Without rollback_alarm in the storage block, new snapshots replace it.", details)
+                    lost_writes.give_notice(details)
                     return
                 await lost_writes.report_newer_snapshot(now, details, meta)
             # Without a record, this log is new, or an earlier release may have started it with a restore.

@@ -123,7 +123,8 @@ class OwnSnapshot(ABC):
 
     async def _tidy(self) -> None:
         """Delete the snapshots that a newer one has replaced. A member of a cluster needs none."""
-        circumstances = self._file, self._is_single, self._health.has("lost_writes")
+        has_alarm = self._health.has("lost_writes") or bool(self._health.problems.of_kind("storage_outdated"))
+        circumstances = self._file, self._is_single, has_alarm
         if circumstances != self._tidied:
             await asyncio.to_thread(self._delete_replaced, *circumstances)
             self._tidied = circumstances

@@ -40,7 +40,7 @@ def test_a_reset_file_store_has_no_alarm(release, tmp_path):
     with node.running() as api:
         assert not has_alarm(api)
         with release.fixed():
-            assert "was lost or replaced" in api.server.log.read_text()
+            assert "was lost or replaced" in str(api.read("sys/problems"))
     for name in ("caveau.sqlite3", "caveau.sqlite3.lock"):
         (data / name).unlink()
     with Installation(release, tmp_path, STORAGE).running() as api:

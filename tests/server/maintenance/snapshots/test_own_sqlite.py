@@ -101,3 +101,13 @@ async def test_a_few_earlier_snapshots_are_kept_until_lost_writes_are_acknowledg
     await server.call("delete", "sys/storage/lost-writes")
     assert await snapshots_after(server) == [new]
     assert await asyncio.to_thread(neighbours.exists)
+
+
+async def test_an_earlier_snapshot_stays_until_the_notice_of_a_rollback_is_acknowledged(server):
+    (earlier,) = await snapshots_after(server)
+    own_sqlite.keep_own_snapshot(server.core.schedules, server.core.seal, server.core.storage_monitor)  # as at a start
+    server.core.lost_writes.give_notice("The snapshot is newer.")
+    (later,) = {*await snapshots_after(server, 600)} ^ {earlier}
+    await server.call("delete", "sys/storage/lost-writes")
+    assert await snapshots_after(server) == [later]
+    assert not server.core.problems.current()
