@@ -28,7 +28,7 @@ from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ....storage.seals import WrongSealKey
 from ....storage.snapshots import Archive, Scratch, archive_chunks
-from ....storage.snapshots.archive import SUMS_KEY, incomplete_reason
+from ....storage.snapshots.archive import DATABASE, SUMS_KEY, incomplete_reason
 from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
 from ....storage.snapshots.state import open_reader, read_entries, remove_entry
 from ....storage.snapshots.survey import Survey, survey
@@ -307,7 +307,8 @@ class ServerSnapshots:
 
     def _precheck_keys(self, archive: Archive) -> None:
         """Like ``_check_keys``, but leave a snapshot with a term after the first to ``_is_of_this_cluster``."""
-        if self._seal.uses_shamir or int.from_bytes(archive.sealed[:4]) <= 1:
+        # The earlier formats contain a database file, which SQLite must not open before it is authenticated.
+        if self._seal.uses_shamir or DATABASE.encode() in archive.sums or int.from_bytes(archive.sealed[:4]) <= 1:
             self._check_keys(archive)
 
     async def _is_of_this_cluster(self, archive: Archive) -> bool:
@@ -318,10 +319,10 @@ class ServerSnapshots:
         """
         config, root, keyring = await asyncio.to_thread(read_entries, archive.state, SEAL_CONFIG, STORED_ROOT, KEYRING)
         root_key, barrier = self._seal.root_key, Barrier(InmemStore())
-        if not (config and root and keyring and await root_key.current_seal_unwraps(config, root)):
-            return False
-        await barrier.physical.commit({KEYRING: keyring})
-        with suppress(WrongSealKey, WrongRootKey, CorruptEntry, KeyError, ValueError):  # the keys may be malformed
+        with suppress(WrongSealKey, WrongRootKey, CorruptEntry, KeyError, TypeError, ValueError):  # malformed entries
+            if not (config and root and keyring and await root_key.current_seal_unwraps(config, root)):
+                return False
+            await barrier.physical.commit({KEYRING: keyring})
             await barrier.unseal(await root_key.seal.unwrap(root))
             has_first_key = compare_digest(barrier.keyring.terms[1].key, self._seal.barrier.keyring.terms[1].key)
             return has_first_key and barrier.decrypt(SUMS_KEY, archive.sealed) == archive.sums

@@ -27,7 +27,8 @@ from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.server.seal.shares import ShareConfig
 from caveau.server.seal.unseal import PendingJoin
-from caveau.storage.entry_stream import decode_entries
+from caveau.storage.entry_stream import decode_entries, encode_entries
+from caveau.storage.seal_keys import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
 from caveau.storage.sqlite import SqliteStore
@@ -119,25 +120,49 @@ async def test_corruption_is_detected_before_anything_changes(server: Server, tm
     assert not await leftover_files(tmp_path)
 
 
-async def test_forged_checksums_are_rejected(server: Server) -> None:
-    await put(server, "app", "before")
-    files = await members(await save(server))
-    files["state.bin"] = b"\x06\x0a\x01k\x12\x01v"  # One storage entry.
-    meta = orjson.loads(files["meta.json"]) | {"state_size": 7}
-    files["meta.json"] = orjson.dumps(meta)
-    files["SHA256SUMS"] = "".join(
-        f"{hashlib.sha256(files[name]).hexdigest()}  {name}\n" for name in ("meta.json", "state.bin")
-    ).encode()
+def forge(files: dict[str, bytes], state: bytes, state_name: str = "state.bin") -> bytes:
+    """Return a snapshot with another state and matching checksums, but with the original sealed checksums."""
+    meta = orjson.loads(files["meta.json"]) | {"state_size": len(state)}
+    forged = {"meta.json": orjson.dumps(meta), state_name: state}
+    sums = "".join(f"{hashlib.sha256(data).hexdigest()}  {name}\n" for name, data in forged.items())
+    forged |= {"SHA256SUMS": sums.encode(), "SHA256SUMS.sealed": files["SHA256SUMS.sealed"]}
     target = io.BytesIO()
     with tarfile.open(fileobj=target, mode="w:gz") as tar:
-        for name, data in files.items():
+        for name, data in forged.items():
             member = tarfile.TarInfo(name)
             member.size = len(data)
             tar.addfile(member, io.BytesIO(data))
+    return target.getvalue()
+
+
+async def test_with_auto_unseal_only_an_authentic_snapshot_may_have_a_later_root_key(tmp_path: Path) -> None:
+    async with on_disk("sqlite", tmp_path, start=False) as server:
+        seal = StaticSeal.from_config({"current_key_id": "a", "current_key": "6b" * 32})
+        server.core = Core(ServerConfig(), server.store, SealGroup({"static": seal}), clock=server.clock)
+        server.root = (await initialize(server.core.seal))["root_token"]
+        earlier = await save(server)
+        await server.call("update", "sys/rotate/root")
+        files = await members(later := await save(server))
+        await restore(server, earlier)
+        entries = dict(decode_entries([files["state.bin"]])) | {SEAL_CONFIG.encode(): b"[]"}
+        without_root = [entry for entry in entries.items() if entry[0] != STORED_ROOT.encode()]
+        for content in (
+            forge(files, b"SQLite would report that this is no database", "state.sqlite3"),
+            forge(files, b"".join(encode_entries(entries.items()))),
+            forge(files, b"".join(encode_entries(without_root))),
+        ):
+            with pytest.raises(InvalidRequest, match="could not verify hash file"):
+                await restore(server, content)
+        await restore(server, later)
+
+
+async def test_forged_checksums_are_rejected(server: Server) -> None:
+    await put(server, "app", "before")
+    content = forge(await members(await save(server)), b"\x06\x0a\x01k\x12\x01v")  # One storage entry.
     with pytest.raises(InvalidRequest, match="could not verify hash file"):
-        await restore(server, target.getvalue())
+        await restore(server, content)
     with pytest.raises(InvalidRequest, match="no keyring"):
-        await restore(server, target.getvalue(), force=True)
+        await restore(server, content, force=True)
     assert await value(server, "app") == "before"
 
 
