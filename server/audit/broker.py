@@ -31,6 +31,7 @@ if TYPE_CHECKING:
 
 FAILURE_METRICS = "audit.log_request_failure", "audit.log_response_failure"
 """The counters of requests that failed because no device recorded the request or its response."""
+_MAX_BATCH_REQUESTS = 32  # a batch of this many requests is written without waiting for more
 
 
 class AuditFailed(CaveauError):
@@ -163,8 +164,18 @@ class Broker(Devices):
         """Return the batch that is written next, creating and scheduling it if there is none."""
         if self._batch is None:
             self._batch = RecordBatch()
-            self._loop.call_soon(self._flush_batch)
+            self._loop.call_soon(self._flush_or_defer, 1)
         return self._batch
+
+    def _flush_or_defer(self, previous_size: int) -> None:
+        """Flush the batch, unless it has grown beyond ``previous_size``: then check again in the next loop iteration.
+
+        Without this delay, busy clients stay split into several small batches, each with its own write.
+        """
+        if self._batch is not None and previous_size < len(self._batch.records) < _MAX_BATCH_REQUESTS:
+            self._loop.call_soon(self._flush_or_defer, len(self._batch.records))
+        else:
+            self._flush_batch()
 
     def _flush_batch(self) -> None:
         """Format and write the entries of the current batch, and resume each request once its entries are written.

@@ -18,9 +18,13 @@ async def test_a_file_is_never_written_on_the_event_loop(audited, tmp_path, monk
     assert [writer.name for writer in writers] == ["audit x/"]
 
 
-async def test_requests_that_arrive_together_share_their_writes(audited):
+async def test_requests_that_keep_arriving_share_their_writes(audited):
     await audited.enable()
-    reads = await asyncio.gather(*(audited.server.call("read", "sys/mounts") for _ in range(100)))
+    reads = []
+    for _ in range(50):
+        reads += [asyncio.create_task(audited.server.call("read", "sys/mounts")) for _ in range(2)]
+        await asyncio.sleep(0)
+    await asyncio.gather(*reads)
     assert len(audited.entries()) == 2 * len(reads)
     assert audited.memory.batches < 10
 
