@@ -8,7 +8,7 @@ from math import inf
 from typing import TypeAlias
 
 from ...framework import Response
-from ...framework.errors import PermissionDenied, Sealed, Unavailable
+from ...framework.errors import PermissionDenied, Sealed, StoreError, Unavailable
 from ...framework.trials import run_trial
 from ...storage.store import Transaction
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message
@@ -48,7 +48,7 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
     tenant.in_progress.begin(mount_uuid)
     try:
         try:
-            result = await (_run_without_retry(call, attempt) if call.route.external else tenant.store.run(attempt))
+            result = await (_run_without_retry if call.route.external else _run_with_retries)(call, attempt)
         finally:
             tenant.in_progress.end(mount_uuid)
         if result is Restart.COUNT_TOKEN_USE:
@@ -64,6 +64,21 @@ async def run_in_transaction(call: Call, execute: Execute) -> Response | Restart
         return result
     finally:
         hooks.clear()  # breaks the reference cycle between the hooks and the request
+
+
+async def _run_with_retries(
+    call: Call, attempt: Callable[[Transaction], Awaitable[Response | Restart]]
+) -> Response | Restart:
+    """Run a request again after each conflict, and once more if it issues a batch token and the disk has just failed.
+
+    The expiry of such a token is stored only while writes are known to work, so the second run may need no write.
+    """
+    try:
+        return await call.tenant.store.run(attempt)
+    except StoreError as error:  # its subclasses do not guarantee that nothing was written
+        if type(error) is not StoreError or not call.request.outcome.issues_batch_token:
+            raise
+    return await call.tenant.store.run(attempt)
 
 
 async def _run_without_retry(

@@ -186,6 +186,7 @@ class Logins:
             req.on_commit(counter.add)
         else:  # nothing is stored for it, and the counter alone must not cause a commit
             req.after_commit.append(partial(_count, counter))
+            req.logical_request.outcome.issues_batch_token = True
 
 
 def token_type(required: str | None, chosen: str) -> str:

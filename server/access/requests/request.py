@@ -87,6 +87,7 @@ class Outcome:
     exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests
     uses_revocation_quota: bool = False  # it exceeds a rate limit, and was admitted because it may remove access
     wrote: bool = False  # whether it may have changed stored data, even if it is a read
+    issues_batch_token: bool = False  # such a request may work without a write
     result: tuple[Any] | None = None  # cached result of ``Request.once``
     trials: tuple[Trial, ...] = ()  # to run after the commit
     subrequest_count: int = 0  # number of subrequests made so far

@@ -6,7 +6,7 @@ import asyncio
 import contextlib
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.framework.errors import InvalidRequest, OutcomeUnknown, PermissionDenied, RateLimited, StoreError
 from caveau.framework.formats.base64text import encode_urlsafe
 from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.identity import sessions
@@ -323,6 +323,25 @@ async def test_revoking_batch_tokens_needs_the_permission_for_any_accessor(serve
     assert await server.alive(token)
     assert not (await server.call("update", path, {"all": True}, await server.token(["desk", "revoker"]))).warnings
     assert not await server.alive(token)
+
+
+@pytest.mark.parametrize(
+    ("token_type", "error", "succeeds"),
+    [("batch", StoreError, True), ("batch", OutcomeUnknown, False), ("service", StoreError, False)],
+)
+async def test_a_login_that_is_the_first_to_meet_a_full_disk(server, monkeypatch, token_type, error, succeeds):
+    def commit(changes):
+        attempts.append(done := asyncio.Future())
+        done.set_exception(error("the disk is full"))
+        return done
+
+    attempts = []
+    await log_in(server, "ann")
+    await server.call("update", "auth/userpass/users/ann", {"token_type": token_type})
+    with monkeypatch.context() as patch, contextlib.nullcontext() if succeeds else pytest.raises(error):
+        patch.setattr(server.store, "commit", commit)
+        assert await server.alive(await log_in(server, "ann"))
+    assert len(attempts) == 1
 
 
 async def test_batch_tokens_are_reported_only_while_the_user_may_have_one(server):
