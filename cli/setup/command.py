@@ -15,7 +15,6 @@ from .. import terminal
 from ..client import APIError, ClientError
 from ..command import Command
 from ..errors import CommandError
-from ..flags import Flag
 from ..invocation import Invocation
 from . import (
     address_change,
@@ -33,6 +32,7 @@ from . import (
 from .address_change import AddressChange
 from .backup_disk import BackupDisk
 from .endpoint import Endpoint, check_flags
+from .flags import FLAGS
 from .local_server import LocalServer
 from .private_server import PrivateServer, private_server
 from .service import ChildProcessService, Service, select_service
@@ -40,95 +40,6 @@ from .site import Site, is_port_in_use
 from .snapshot import SavedAddress, build_data, find_storage
 from .snapshot import inspect as inspect_snapshot
 from .undo import undo
-
-_FLAGS = (
-    Flag("allow-incomplete", "bool", "With -restore, accept a snapshot that was taken of damaged storage."),
-    Flag(
-        "backup-disk",
-        "string",
-        "Also save a daily snapshot on the disk or USB stick that is mounted at this directory, and verify the first "
-        "one. With sudo, a disk that is not in /etc/fstab is from then on mounted whenever it is plugged in.",
-        placeholder="directory",
-    ),
-    Flag(
-        "delete-data", "bool", "With -undo, also delete all secrets, snapshots and key files, including the unseal key."
-    ),
-    Flag("dry-run", "bool", "Show what would be done, without changing anything."),
-    Flag(
-        "name",
-        "strings",
-        "Host name or IP address at which clients reach this machine. May be repeated. Defaults to the "
-        "machine's host names and IP addresses.",
-    ),
-    Flag(
-        "new-name",
-        "string",
-        "Change the public address of an existing server to this host name or IP address. The server's own "
-        "certificate, the OIDC issuer, passkeys and links follow it. The command lists what you must update yourself.",
-        placeholder="name",
-    ),
-    Flag(
-        "new-password",
-        "bool",
-        "Reset the admin user's password. This flag also removes the admin user's MFA enrollment and "
-        "revokes that user's tokens. Use this flag if nobody can log in.",
-        sensitive=True,
-    ),
-    Flag(
-        "notify",
-        "bool",
-        "Prompt for an Apprise URL, such as one for ntfy or e-mail, send a test message, and report the server's "
-        "problems there from now on. Without -yes, also prompt for a heartbeat URL, which reveals a server that is "
-        "down. If CAVEAU_NOTIFY_URLS is set, as in a container, only send a test to its URLs.",
-        sensitive=True,
-    ),
-    Flag(
-        "port", "int", "Port on which the server listens. The default is 8200. It also uses the next one.", default=8200
-    ),
-    Flag("private-ca", "bool", "Return to a certificate from the server's own CA, after -proxy or -tls-cert-file."),
-    Flag(
-        "proxy",
-        "string",
-        "Run behind a reverse proxy on this machine that terminates TLS at this URL, such as "
-        "https://caveau.example.com. The server then listens only on 127.0.0.1, and trusts X-Forwarded-For.",
-        placeholder="url",
-    ),
-    Flag(
-        "restore",
-        "string",
-        'Restore the server from this snapshot file. The command prompts for the unseal key that "caveau '
-        'setup" printed for the original server (the auto-unseal key, not the recovery key). '
-        "If this machine already has a server, the command replaces its data only if that data is damaged.",
-        placeholder="file",
-    ),
-    Flag(
-        "save",
-        "string",
-        "Write the generated admin password, recovery key and unseal key to this file instead of "
-        "printing them. Only you can read the file.",
-        placeholder="file",
-    ),
-    Flag(
-        "sync-certificate",
-        "bool",
-        "Only update the system service's copy of -tls-cert-file. systemd runs this after each renewal.",
-    ),
-    Flag(
-        "tls-cert-file",
-        "string",
-        "Serve this PEM certificate chain, which a tool such as lego or certbot renews, instead of a certificate from "
-        "the server's own CA. The server takes its host name from it, and loads renewals without a restart.",
-        placeholder="file",
-    ),
-    Flag("tls-key-file", "string", "Private key of -tls-cert-file.", placeholder="file"),
-    Flag(
-        "undo",
-        "bool",
-        "Remove the systemd service and the installed copy of Caveau. The server's data, configuration "
-        "and unseal key are kept.",
-    ),
-    Flag("yes", "bool", "Do not prompt for confirmation."),
-)
 
 
 def setup(run: Invocation) -> int:
@@ -141,6 +52,8 @@ def setup(run: Invocation) -> int:
             raise CommandError("-delete-data needs -undo", 1)
         if run.flags.get_bool("allow-incomplete") and not run.flags.get_string("restore"):
             raise CommandError("-allow-incomplete needs -restore", 1)
+        if run.flags.get_bool("heartbeat"):
+            notifications.check_can_ask_heartbeat(run)
         check_flags(run.flags)
         if run.flags.get_bool("sync-certificate"):
             if not run.flags.get_bool("dry-run"):
@@ -506,5 +419,5 @@ SETUP = Command(
     "    $ sudo $(which caveau) setup\n\n"
     "If you run the command as a non-root user (without sudo), the server is installed as a systemd user "
     "service.",
-    summary="Set up a server on this machine", flags=_FLAGS, http=False,
+    summary="Set up a server on this machine", flags=FLAGS, http=False,
 )  # fmt: skip

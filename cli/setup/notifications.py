@@ -44,6 +44,16 @@ def try_environment(run: Invocation) -> int:
     return 0
 
 
+def check_can_ask_heartbeat(run: Invocation) -> None:
+    """Raise CommandError if ``-heartbeat`` would have no effect."""
+    if not run.flags.get_bool("notify"):
+        raise CommandError("-heartbeat needs -notify", 1)
+    if URLS_VARIABLE in os.environ:
+        raise CommandError(f"-heartbeat does not apply with {URLS_VARIABLE}: set CAVEAU_HEARTBEAT_URL instead", 1)
+    if not (sys.stdin.isatty() or run.flags.get_bool("dry-run")):
+        raise CommandError("-heartbeat needs a terminal. In a script, set heartbeat_url in the notify block", 1)
+
+
 def check_config(site: Site) -> None:
     """Raise CommandError if the configuration has a ``notify`` block that would not use the stored URL."""
     if exists(site.config_file) and _has_block(site) and _reference(site) not in load_config(site).notify.urls:
@@ -54,7 +64,7 @@ def check_config(site: Site) -> None:
 
 def advice(site: Site) -> str:
     """Return a paragraph on what the owner will not be notified of, or ""."""
-    notify, command = load_config(site).notify, f"{'sudo ' * site.system}caveau setup -notify"
+    notify, command = load_config(site).notify, f"{'sudo ' * site.system}caveau setup -notify -heartbeat"
     if not notify.urls:
         return f"Notifications are off on this machine. To be told about problems, run: {command}"
     if not notify.heartbeat_url:
@@ -74,8 +84,8 @@ def ask_urls(run: Invocation, site: Site) -> Urls:
     text = run.prompt(_PROMPT.format(keep=keep), lambda reason: reason)
     url = "" if keep and not text.strip() else parse_pasted_url(text)
     _send_test(url or _reference(site))
-    # A script that has a terminal, as under ``ssh -t`` or ``expect``, would wait forever at an optional prompt.
-    return Urls(url, "" if run.flags.get_bool("yes") else _ask_heartbeat_url(run, site))
+    # This needs a flag, because a script under ``ssh -t`` or ``expect`` would wait forever at an unexpected prompt.
+    return Urls(url, _ask_heartbeat_url(run, site) if run.flags.get_bool("heartbeat") else "")
 
 
 def _ask_heartbeat_url(run: Invocation, site: Site) -> str:

@@ -1,5 +1,6 @@
 """The prompts of ``caveau setup -notify``."""
 
+import subprocess
 import sys
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
@@ -10,6 +11,7 @@ from caveau.cli.flags import Flags
 from caveau.cli.setup import configuration, notifications
 from caveau.cli.setup.endpoint import Endpoint
 from caveau.cli.setup.site import Site, load_config
+from caveau.tests.support.peers import clean_environment
 
 pytestmark = pytest.mark.heavy
 
@@ -44,7 +46,7 @@ def site(tmp_path):
 def test_a_heartbeat_is_tested_before_it_is_stored(site, monitor, monkeypatch, capsys):
     def enter(*lines):
         remaining = iter(lines)
-        run = SimpleNamespace(prompt=lambda *_: next(remaining), flags=Flags({"yes": False}, frozenset()))
+        run = SimpleNamespace(prompt=lambda *_: next(remaining), flags=Flags({"heartbeat": True}, frozenset()))
         notifications.store(site, notifications.ask_urls(run, site))
 
     monkeypatch.setattr(sys.stdin, "isatty", lambda: True)
@@ -67,3 +69,18 @@ def test_an_edited_block_keeps_its_settings(site, block):
         notifications.store(site, notifications.Urls("", url))
     notify = load_config(site).notify
     assert (notify.urls, notify.heartbeat_url) == (("a://b",), "http://127.0.0.1/?a=${b}&c=\\1")
+
+
+@pytest.mark.parametrize(
+    ("flags", "variables", "advice"),
+    [
+        ([], {}, "needs -notify"),
+        (["-notify"], {}, "needs a terminal"),
+        (["-notify"], {"CAVEAU_NOTIFY_URLS": ""}, "set CAVEAU_HEARTBEAT_URL"),
+    ],
+)
+def test_the_heartbeat_flag_is_never_ignored(tmp_path, flags, variables, advice):
+    command = [sys.executable, "-m", "caveau", "setup", "-heartbeat", *flags]
+    environment = clean_environment(tmp_path) | variables
+    result = subprocess.run(command, cwd=tmp_path, env=environment, input="", capture_output=True, text=True)
+    assert (result.returncode, advice in result.stderr) == (1, True)

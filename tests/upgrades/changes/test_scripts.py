@@ -47,6 +47,15 @@ def test_a_reset_file_store_has_no_alarm(release, tmp_path):
         assert not has_alarm(api)
 
 
+def test_a_reset_raft_node_with_a_schedule_has_no_alarm(release, tmp_path):
+    storage = 'storage "raft" { path = "$HOME/data" }'
+    with Installation(release, tmp_path, storage).running() as api:
+        save_schedule(api, tmp_path / "backup")
+    subprocess.run(["find", tmp_path / "data", "-maxdepth", "1", "-type", "f", "-delete"], check=True)
+    with Installation(release, tmp_path, storage).running() as api:
+        assert not has_alarm(api)
+
+
 def test_a_shell_pattern_finds_no_directory_while_a_snapshot_is_processed(release, tmp_path):
     def upload():
         yield bytes(1 << 20)
@@ -82,8 +91,8 @@ def test_a_batch_login_works_while_writes_fail(release, tmp_path):
         api.log_in("ann", token_type="batch", token_ttl="1m")
         api.write("auth/userpass/users/ann", {"token_ttl": "3h"})
         resource.prlimit(api.server.pid, resource.RLIMIT_FSIZE, (0, 0))
-        assert not api.call("POST", "cubbyhole/app", {"value": "new"}).ok
         assert api.accepts(api.write("auth/userpass/login/ann", {"password": "secret"}, "").auth["client_token"])
+        assert not api.call("POST", "cubbyhole/app", {"value": "new"}).ok
 
 
 def test_a_certificate_for_a_shared_account_has_the_callers_name(api, release, run, tmp_path):
@@ -136,7 +145,7 @@ def test_an_unattended_setup_in_a_terminal_prompts_for_one_url(release, tmp_path
 
     (controller, terminal), shown = os.openpty(), bytearray()
     os.set_blocking(controller, False)
-    command = [*release.command, "setup", "-yes", "-notify", f"-port={free_port()}"]
+    command = [*release.command, "setup", "-notify", f"-port={free_port()}"]
     options = dict.fromkeys(("stdin", "stdout", "stderr"), terminal) | {"env": clean_environment(tmp_path)}
     with (
         os.fdopen(terminal, "rb"),
@@ -144,6 +153,8 @@ def test_an_unattended_setup_in_a_terminal_prompts_for_one_url(release, tmp_path
         subprocess.Popen(command, cwd=tmp_path, start_new_session=True, **options) as setup,
         os.fdopen(controller, "r+b", 0) as keyboard,
     ):
+        until(lambda: has_shown(b"Continue?"), problem=shown.decode)
+        keyboard.write(b"y\n")
         until(lambda: has_shown(b"will be hidden"), problem=shown.decode)
         keyboard.write(f"json://{receiver}\n".encode())
         until(lambda: has_shown(b"Heartbeat URL") or setup.poll() is not None, problem=shown.decode)
