@@ -39,7 +39,8 @@ def client(server, chromium):
 
 
 def test_an_administrator_is_offered_a_username_but_not_their_own_removal(chromium, accessible, client):
-    chromium.run("document.querySelector('main .list a').click()")  # the menu has a link of the same name
+    # The menu has a link of the same name, and the previous page has a list too.
+    chromium.run("document.querySelector('main .list a[href^=\"#/entity\"]').click()")
     chromium.wait_for_text("An administrator, who")
     chromium.wait_for_text("Applications know this user as entity_")
     chromium.wait_for_text("This is your own account.")
