@@ -85,7 +85,8 @@ def test_an_application_gets_a_name_and_an_icon(page, accessible, page_server, c
 
 def test_the_health_card_shows_operators_whether_notifications_are_on(page, page_server, client, tmp_path):
     page.wait_for_text(
-        "To be told about problems, run caveau setup -notify on the server. In a container, set CAVEAU_NOTIFY_URLS."
+        "To be told about problems, run caveau setup -notify -heartbeat on the server. "
+        "In a container, set CAVEAU_NOTIFY_URLS."
     )
     client.sys.create_or_update_policy("auditor", 'path "sys/audit" { capabilities = ["read", "sudo"] }')
     log_in(page, replace(page_server, token=add_user(client, "mia", "auditor")["client_token"]))

@@ -80,6 +80,10 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     page.click("Replace all data")
     page.wait_for_text("You may have to log in")
     assert page.run(status, {}) == 404
+    # A poll can reach the server in the middle of a restore.
+    page.run("""window.fetch = async () => Response.json({ errors: ["Vault is sealed"] }, { status: 503 })""")
+    page.wait_for_text("The server is sealed.")
+    assert "You may have to log in" in page.text
     page.click("Continue")
     page.wait_for_text("Restore a snapshot")
 

@@ -108,7 +108,8 @@ async function checkNotifications(problems: Problem[]): Promise<HealthCheck | nu
   const subtitle = (
     <>
       {status.heartbeat ? "Only a heartbeat is sent. " : ""}To be told about problems, run{" "}
-      <code>caveau setup -notify</code> on the server. In a container, set <code>CAVEAU_NOTIFY_URLS</code>.
+      <code>caveau setup -notify -heartbeat</code> on the server. In a container, set{" "}
+      <code>CAVEAU_NOTIFY_URLS</code>.
     </>
   );
   return { ...check, subtitle, state: "off", kind: "soon" };

@@ -1,6 +1,6 @@
 import { Archive, CalendarClock, Camera, Download, Pencil, Plus, RotateCcw, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { downloadFile, get } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
@@ -46,6 +46,9 @@ export function SnapshotsPage(): JSX.Element {
     };
   }, []);
   usePolling(query.reload, POLL_INTERVAL_SECONDS);
+  // Polls fail while a restore is running, which must not close its dialog.
+  const canRestore = useRef(false);
+  if (query.value) canRestore.current = query.value.mayRestore && query.value.supported;
   const addButton = (
     <DialogButton label="New schedule" icon={Plus}>
       {(close) => (
@@ -60,7 +63,7 @@ export function SnapshotsPage(): JSX.Element {
   return (
     <>
       <PageTitle text="Snapshots" description="A snapshot is an encrypted backup of all data on this server.">
-        {query.value?.mayRestore && query.value.supported ? <RestoreSnapshotButton /> : null}
+        {canRestore.current ? <RestoreSnapshotButton /> : null}
         {query.value?.mayDownload && query.value.supported ? <DownloadSnapshotButton /> : null}
       </PageTitle>
       <QueryResult query={query}>
