@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import os
 
-RELEASE = "0.5.0"
+RELEASE = "0.6.0"
 
 
 def version() -> str:
-    """Return the version, such as ``0.5.0+g1cfc2725`` (PEP 440).
+    """Return the version, such as ``0.6.0+g1cfc2725`` (PEP 440).
 
     A checkout takes precedence over package metadata, because it changes after installation. Its files are read
     directly, because Git may be missing and is slower than reading two files.
