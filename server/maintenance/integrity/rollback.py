@@ -17,7 +17,6 @@ from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
 from ....framework.errors import StorageDamaged, StoreError
 from ....storage.repair.location import Location
 from ..snapshots.local_directories import (
-    COPY_MARK,
     accept_snapshots,
     accepted_until,
     directory_id,
@@ -124,8 +123,7 @@ def _find_newer(
 def _is_of_predecessor(location: Location, file: Path, meta: dict[str, Any]) -> bool:
     """Return whether a snapshot is from an earlier server in the place of a new one, and not from a neighbour."""
     if str(file).startswith(str(location.own_snapshot_prefix)):
-        # Scripts that reset a Raft node with ``rm data/*`` leave the copy behind. Its original still counts.
-        return not (location.is_raft and COPY_MARK in file.name)
+        return True
     if "directory" in meta:
         return bool(meta["directory"] == directory_id(location))
     # For Raft, a false alarm is better than a silent loss. Next to a new ``sqlite`` store, a snapshot of an earlier

@@ -24,8 +24,6 @@ from ....storage.repair.location import Location
 
 _log = logging.getLogger("caveau.server.snapshots.local_directories")
 
-COPY_MARK = "-copy"
-"""Part of the name of a node's own snapshot if that is a copy of a scheduled one."""
 _FILE_NAME, _COMPARED_FILE_NAME = "snapshot-directories", "snapshots-compared"
 _MAX_DIRECTORIES = 16
 _MAX_RECENT_SNAPSHOTS = 100

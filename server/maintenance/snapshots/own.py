@@ -23,7 +23,6 @@ from ....storage.large_files import remove_gradually
 from ....storage.repair.location import Location
 from ...seal.root_key import STORED_ROOT
 from ...seal.unseal import SealCore
-from .local_directories import COPY_MARK
 from .target import file_name
 
 if TYPE_CHECKING:
@@ -76,14 +75,14 @@ class OwnSnapshot(ABC):
         before = self._file
         try:
             if self._is_single and not await asyncio.to_thread(self._is_space_scarce):
-                await self.keep(file, archive, name, COPY_MARK)
+                await self.keep(file, archive, name)
         except (CaveauError, OSError) as error:  # the scheduled snapshot itself has succeeded
             _log.warning("this node could not keep a copy of %s: %s", name, error)
         return self._file != before
 
-    async def keep(self, file: Path, archive: Archive, name: str, mark: str = "") -> None:
+    async def keep(self, file: Path, archive: Archive, name: str) -> None:
         """Move a complete, verified snapshot from the scratch directory into place. Raises CaveauError and OSError."""
-        kept = await asyncio.to_thread(self._move, file, archive, name, mark)
+        kept = await asyncio.to_thread(self._move, file, archive, name)
         await self._use(kept, archive.meta)
         if self._file != kept:
             await asyncio.to_thread(remove_gradually, kept)
@@ -91,12 +90,12 @@ class OwnSnapshot(ABC):
         self._taken.add(kept)
         await self._tidy()
 
-    def _move(self, file: Path, archive: Archive, name: str, mark: str) -> Path:
+    def _move(self, file: Path, archive: Archive, name: str) -> Path:
         from ....storage.snapshots.state import read_entries
 
         (stored_root,) = read_entries(archive.state, STORED_ROOT)
         # The random part keeps a snapshot from overwriting the one in use, if both are from the same second.
-        kept = Path(f"{self._prefix(stored_root)}-{token_hex(4)}{mark}-{name.rpartition('-')[2]}")
+        kept = Path(f"{self._prefix(stored_root)}-{token_hex(4)}-{name.rpartition('-')[2]}")
         kept.parent.mkdir(mode=0o700, exist_ok=True)
         sync_path(file)
         replace_durably(file, kept)

@@ -47,11 +47,14 @@ def test_a_reset_file_store_has_no_alarm(release, tmp_path):
         assert not has_alarm(api)
 
 
-def test_a_reset_raft_node_with_a_schedule_has_no_alarm(release, tmp_path):
+def test_a_raft_node_with_a_schedule_tells_lost_files_from_a_reset(release, tmp_path):
     storage = 'storage "raft" { path = "$HOME/data" }'
     with Installation(release, tmp_path, storage).running() as api:
         save_schedule(api, tmp_path / "backup")
     subprocess.run(["find", tmp_path / "data", "-maxdepth", "1", "-type", "f", "-delete"], check=True)
+    with Installation(release, tmp_path, storage).running() as api, release.fixed():
+        assert has_alarm(api)  # Without it, a new schedule would delete the backups of the lost data.
+    shutil.rmtree(tmp_path / "data")
     with Installation(release, tmp_path, storage).running() as api:
         assert not has_alarm(api)
 
