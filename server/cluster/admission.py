@@ -124,6 +124,7 @@ class Admission:
             "certificate": pems[0],
             "authority": pems[1],
             "proof": proof.prove(secret, "cluster", request.server_id, *pems),
+            "index": cluster.engine.last_applied,
         }
 
     async def _consume_secret(self, request: JoinRequest) -> tuple[bytes, dict[str, bytes | None]]:

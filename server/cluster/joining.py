@@ -57,6 +57,7 @@ class Joiner:
         self._cluster, self._seal = cluster, seal
         self._tasks = tasks.Group()
         self.admitted = False  # the cluster has admitted this node, even if no data has arrived yet
+        self._admission_index = 0  # a leader with release 0.5.0 sends none
 
     @property
     def is_member(self) -> bool:
@@ -128,6 +129,8 @@ class Joiner:
         await cluster.set_credentials(credentials)
         await cluster.start_networking()
         self.admitted = True
+        if isinstance(index := response.get("index"), int):
+            self._admission_index = index
         _log.info("node %s joined the cluster at %s and is waiting for its data", cluster.node, client.url)
 
     def unseal_when_replicated(self, unsealer: _Unsealer) -> None:
@@ -137,15 +140,10 @@ class Joiner:
         self._tasks.spawn(self._wait_and_unseal(unsealer))
 
     async def _wait_and_unseal(self, unsealer: _Unsealer) -> None:
-        """Wait until the keyring has been replicated, then call ``unsealer``, with retries."""
-        state_changed = self._cluster.state_changed
-        state_changed.clear()
-        while await self._cluster.store.get(KEYRING) is None:
-            await state_changed.wait()
-            state_changed.clear()
-        self._seal.pending_join = None
+        """Wait until the current keyring has been replicated, then call ``unsealer``, with retries."""
 
         async def unseal() -> None:
+            await self._wait_for_keyring()
             try:
                 await unsealer(self._seal)
             except InvalidRequest as error:
@@ -158,6 +156,16 @@ class Joiner:
             _RETRY_INTERVAL_SECONDS,
             job=self._seal.problems.job("unseal"),
         )
+
+    async def _wait_for_keyring(self) -> None:
+        if self._admission_index:  # The log can start with keys that a rekey or a seal migration has replaced.
+            await self._cluster.engine.wait_until_applied(self._admission_index)
+        state_changed = self._cluster.state_changed
+        state_changed.clear()
+        while await self._cluster.store.get(KEYRING) is None:
+            await state_changed.wait()
+            state_changed.clear()
+        self._seal.pending_join = None
 
     async def _fetch_challenge(self, client: JoinClient) -> tuple[bytes, Mapping[str, Any]]:
         """Request a challenge, and return its ciphertext and the cluster's seal configuration."""

@@ -148,3 +148,13 @@ def test_a_raft_node_that_was_stopped_needs_the_old_shares_and_then_the_new_ones
         until(lambda: standby.call("GET", "sys/seal-status").body["sealed"], problem=standby.server.log.read_text)
         standby.write("sys/unseal", {"key": nodes.key})
         nodes.assert_serves(standby)
+
+
+@compared_with(V0_5)
+def test_a_node_joins_with_the_new_share_although_the_log_starts_with_the_old_one(release, tmp_path):
+    with Nodes(tmp_path, RAFT) as nodes:
+        api = nodes.start(release, "a")
+        for _ in range(40):
+            api.write("cubbyhole/large", {"value": "x" * 10_000})
+        nodes.rekey()
+        assert not nodes.start(release, "b").require("GET", "sys/seal-status").body["sealed"]
