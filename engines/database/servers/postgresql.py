@@ -244,7 +244,7 @@ class PostgreSql(DatabaseServer):
         try:
             async with self._pool.acquire(self._connect, may_block=may_block) as session:
                 yield session
-        except asyncpg.LockNotAvailableError as error:
+        except (asyncpg.LockNotAvailableError, asyncpg.QueryCanceledError) as error:
             raise LockTimeout(self._format_error(error, secret)) from None
         except _DRIVER_ERRORS as error:
             error_type = _Conflict if isinstance(error, _CONFLICT_ERRORS) else DatabaseFailed

@@ -19,6 +19,8 @@ from .statements import fill_placeholders, sql_quote
 _log = logging.getLogger(__name__)
 
 _LIMIT_LOCK_WAIT = "SET LOCAL lock_timeout = '2s'"
+_LIMIT_DURATION = "SET LOCAL statement_timeout = '2s'"
+"""For the operator's statements, in which ``EXCEPTION WHEN OTHERS`` would hide the error of a lock timeout."""
 _LOCKOUT_ATTEMPTS = 5
 _EXIT_POLLS, _EXIT_POLL_SECONDS = 100, 0.1
 
@@ -92,12 +94,12 @@ _TERMINATE = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usena
 
 
 class LockTimeout(DatabaseFailed):
-    """The statements had no effect because another transaction holds a lock."""
+    """The statements had no effect because they timed out, usually while another transaction held a lock."""
 
 
 def limits_lock_wait(first_statement: str) -> bool:
     """Return whether a transaction is a step of a revocation that soon raises LockTimeout instead of waiting."""
-    return first_statement.startswith(_LIMIT_LOCK_WAIT)
+    return first_statement.startswith((_LIMIT_LOCK_WAIT, _LIMIT_DURATION))
 
 
 @record_class(frozen=True, slots=True)
@@ -142,7 +144,7 @@ class Revocation:
         They come first, because statements that succeed may leave the login enabled on purpose.
         """
         try:
-            await run([_LIMIT_LOCK_WAIT, *statements])
+            await run([_LIMIT_DURATION, *statements])
         except (DatabaseFailed, InvalidRequest) as error:
             try:
                 await self._lock_out()

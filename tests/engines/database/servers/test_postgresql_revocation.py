@@ -77,6 +77,7 @@ async def shop(postgresql, request):
 @pytest.fixture
 def short_lock_wait(monkeypatch):
     monkeypatch.setattr(postgresql_revocation, "_LIMIT_LOCK_WAIT", "SET LOCAL lock_timeout = '400ms'")
+    monkeypatch.setattr(postgresql_revocation, "_LIMIT_DURATION", "SET LOCAL statement_timeout = '400ms'")
 
 
 async def issue(shop, *statements, **role):
@@ -192,6 +193,15 @@ async def test_blocked_renewals_cannot_prevent_a_revocation(shop, statements):
     await bystander.revoke()
     await asyncio.gather(*[user.revoke() for user in users], renewals)
     assert not any([await user.exists() for user in (bystander, *users)])
+
+
+@pytest.mark.parametrize("shop", ["NOSUPERUSER"], indirect=True)
+async def test_an_exception_handler_does_not_hide_a_blocked_revocation(shop):
+    statement = 'DO $$ BEGIN DROP ROLE "{{name}}"; EXCEPTION WHEN OTHERS THEN NULL; END $$'
+    user = await issue(shop, revocation_statements=[statement])
+    await user.run("BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'mine'")
+    await user.revoke()
+    assert not await user.exists()
 
 
 async def test_a_user_who_makes_the_statements_fail_is_locked_out(shop):
