@@ -53,6 +53,7 @@ async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch
         ({"HTTP_PROXY": "upper", "No_Proxy": "home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "http_proxy": ""}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": "other.test", "no_proxy": "home.test"}, "", "http://upper"),
+        ({"HTTP_PROXY": "tcp://upper:3128 "}, "http://upper:3128", "http://upper:3128"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": ".home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": "*.home.test"}, "http://upper", "http://upper"),
     ],
