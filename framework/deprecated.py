@@ -14,7 +14,7 @@ import inspect
 import logging
 from collections.abc import Callable
 from functools import wraps
-from types import FunctionType
+from types import CodeType, FunctionType
 from typing import Any, TypeVar
 
 T = TypeVar("T")
@@ -131,10 +131,13 @@ def _is_override(cls: type, old: str, new: str, *, defines_new: bool) -> bool:
 
 
 def _reachable_names(cls: type, method: str) -> set[str]:
-    """Return the names that a method uses, directly or through other methods of its class."""
+    """Return the names that a method uses, directly or through methods of its class or functions of its module."""
+    module = getattr(inspect.unwrap(getattr(cls, method)), "__globals__", {})
+    functions = {name: value for name, value in module.items() if type(value) is FunctionType}
     names, pending = set[str](), [method]
     while pending:
-        added = _names_in(inspect.getattr_static(cls, pending.pop(), None)) - names
+        name = pending.pop()
+        added = _names_in(inspect.getattr_static(cls, name, functions.get(name))) - names
         names |= added
         pending += added
     return names
@@ -143,7 +146,12 @@ def _reachable_names(cls: type, method: str) -> set[str]:
 def _names_in(function: Any) -> set[str]:
     """Return the global names and attributes that a function uses."""
     function = inspect.unwrap(function)
-    return set(function.__code__.co_names) if isinstance(function, FunctionType) else set()
+    return _names_in_code(function.__code__) if isinstance(function, FunctionType) else set()
+
+
+def _names_in_code(code: CodeType) -> set[str]:
+    nested = (_names_in_code(constant) for constant in code.co_consts if isinstance(constant, CodeType))
+    return set(code.co_names).union(*nested)
 
 
 def _is_plugin(cls: type) -> bool:

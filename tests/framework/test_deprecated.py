@@ -74,6 +74,19 @@ async def test_a_plugin_that_defines_or_uses_a_new_name_keeps_its_helpers(member
     assert "Plugin.role does not override get_role" in caplog.text
 
 
+async def in_a_comprehension(self, storage, name):
+    return [await self.get_role(storage, each) for each in (name, "default")]
+
+
+async def through_a_function(self, storage, name):
+    return await in_a_comprehension(self, storage, name)
+
+
+@pytest.mark.parametrize("helper", [in_a_comprehension, through_a_function])
+async def test_a_helper_that_calls_the_new_name_indirectly_does_not_call_itself(helper):
+    assert await plugin(role=helper, helper=get_role)().role(None, "ann") == [ROLE, ROLE]
+
+
 async def test_a_static_method_is_an_override():
     async def deny(storage, name):
         raise PermissionDenied
