@@ -103,7 +103,7 @@ def _apply_override(cls: type, old: str, new: str, *, defines_new: bool) -> None
     """Run ``old`` for each call of ``new``, unless that would skip the plugin's own ``new``."""
     if any(isinstance(vars(base).get(new), _Override) for base in cls.__mro__):
         return
-    if defines_new and old in _reachable_names(cls, new):  # It calls the old one itself.
+    if defines_new and old in _reachable_names(cls, new, {}):  # It calls the old one itself.
         return
     method = getattr(cls, old)
     if not defines_new or "super" in _names_in(method) or inspect.iscoroutinefunction(method):
@@ -125,14 +125,14 @@ def _is_override(cls: type, old: str, new: str, *, defines_new: bool) -> bool:
         return True
     if list(inspect.signature(method).parameters) != list(inspect.signature(inherited).parameters):
         return False
-    if defines_new or (new in _reachable_names(cls, old) and not (calls_base and new in names)):
+    module = getattr(inspect.unwrap(method), "__globals__", {})
+    if defines_new or (new in _reachable_names(cls, old, module) and not (calls_base and new in names)):
         return False  # It would bypass the new method, or call itself forever.
     return inspect.iscoroutinefunction(method) and inspect.iscoroutinefunction(inherited)
 
 
-def _reachable_names(cls: type, method: str) -> set[str]:
-    """Return the names that a method uses, directly or through methods of its class or functions of its module."""
-    module = getattr(inspect.unwrap(getattr(cls, method)), "__globals__", {})
+def _reachable_names(cls: type, method: str, module: dict[str, Any]) -> set[str]:
+    """Return the names that a method uses, directly or through methods of its class or functions in ``module``."""
     functions = {name: value for name, value in module.items() if type(value) is FunctionType}
     names, pending = set[str](), [method]
     while pending:

@@ -107,6 +107,14 @@ async def on_its_own(self, storage, name):
     return ROLE
 
 
+def label(holder):
+    return holder and holder.role
+
+
+async def with_an_unrelated_attribute(self, storage, name):
+    return label(None) or ROLE
+
+
 async def forwarding(self, storage, name):
     return await self.role(storage, name)
 
@@ -116,6 +124,7 @@ async def forwarding(self, storage, name):
     [
         {"role": restricted, "helper": get_role},
         {"role": restricted, "get_role": forwarding},
+        {"role": restricted, "get_role": with_an_unrelated_attribute},
         {"role": through_the_new_name},
         {"role": on_its_own, "helper": get_role},
     ],
