@@ -19,8 +19,10 @@ from .statements import fill_placeholders, sql_quote
 _log = logging.getLogger(__name__)
 
 _LIMIT_LOCK_WAIT = "SET LOCAL lock_timeout = '2s'"
-_LIMIT_DURATION = "SET LOCAL statement_timeout = '2s'"
-"""For the operator's statements, in which ``EXCEPTION WHEN OTHERS`` would hide the error of a lock timeout."""
+_LIMIT_DURATION = "SET LOCAL statement_timeout = '2s'; SET LOCAL lock_timeout = '3s'"
+"""For the operator's statements, in which ``EXCEPTION WHEN OTHERS`` would hide the error of a lock timeout. That
+one remains for statements that set their own ``statement_timeout``.
+"""
 _LOCKOUT_ATTEMPTS = 5
 _EXIT_POLLS, _EXIT_POLL_SECONDS = 100, 0.1
 

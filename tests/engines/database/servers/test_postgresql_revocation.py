@@ -196,8 +196,14 @@ async def test_blocked_renewals_cannot_prevent_a_revocation(shop, statements):
 
 
 @pytest.mark.parametrize("shop", ["NOSUPERUSER"], indirect=True)
-async def test_an_exception_handler_does_not_hide_a_blocked_revocation(shop):
-    statement = 'DO $$ BEGIN DROP ROLE "{{name}}"; EXCEPTION WHEN OTHERS THEN NULL; END $$'
+@pytest.mark.parametrize(
+    "statement",
+    [
+        'DO $$ BEGIN DROP ROLE "{{name}}"; EXCEPTION WHEN OTHERS THEN NULL; END $$',
+        'SET LOCAL statement_timeout = 0; DROP ROLE "{{name}}"',
+    ],
+)
+async def test_the_statements_do_not_hide_a_blocked_revocation(shop, statement):
     user = await issue(shop, revocation_statements=[statement])
     await user.run("BEGIN; ALTER ROLE CURRENT_USER PASSWORD 'mine'")
     await user.revoke()
