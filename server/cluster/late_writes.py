@@ -26,14 +26,28 @@ do not show that the backlog has been read, because a proxy sends its write only
 counted in ticks, so that it is not used up while the event loop is blocked, as it can be by the change of role."""
 
 
+class _Recovery:
+    """The time after one stall in which this node reads what has waited for it."""
+
+    def __init__(self) -> None:
+        self._backlog, self._ticks = Backlog(), _BACKLOG_TICKS
+
+    def tick(self) -> bool:
+        """Return whether it is over."""
+        if self._backlog.is_accepted():
+            self._ticks -= 1
+        return not self._ticks
+
+
 class LateWriteGuard:
     """``led_term`` is the term in which this node leads, or 0."""
 
     def __init__(self, led_term: int) -> None:
         self._led_term = led_term  # kept until this node hands over or learns of a successor
         self._cutoff = -inf  # a write that was read before this loop time is rejected
-        self._backlog_ticks = 0
-        self._backlog: Backlog
+        self._last_stall: _Recovery | None = None
+        # All writes are rejected until this ends. Later stalls do not extend it, since a busy machine has many.
+        self._interruption: _Recovery | None = None
         self._ticked_at = inf
         self._timer: asyncio.TimerHandle | None = None
 
@@ -63,7 +77,7 @@ class LateWriteGuard:
         self._detect_pause()
         if self._led_term:
             self._led_term = 0
-            self._cutoff = inf if self._backlog_ticks else asyncio.get_running_loop().time()
+            self._cutoff, self._interruption = asyncio.get_running_loop().time(), self._last_stall
 
     def check(self, started_at: float) -> None:
         """Raise OutcomeUnknown if a write that was read at this loop time may have waited during an interruption.
@@ -71,29 +85,29 @@ class LateWriteGuard:
         With any other error, a proxy would repeat the write, which would be just as late.
         """
         self._detect_pause()  # after a pause, requests can be read before the overdue tick
-        if started_at < self._cutoff:
+        if self._interruption or started_at < self._cutoff:
             raise OutcomeUnknown("this node was paused, or was replaced as the active node")
 
     def _detect_pause(self) -> None:
         seconds = SystemClock.monotonic() - self._ticked_at
         if seconds <= _STALL_SECONDS:
             return
+        self._last_stall = _Recovery()
         if seconds > _PAUSE_SECONDS and not self._led_term:
-            self._cutoff, self._backlog, self._backlog_ticks = inf, Backlog(), _BACKLOG_TICKS
-        elif self._cutoff < inf:  # otherwise, a busy machine could keep rejecting writes indefinitely
-            self._backlog, self._backlog_ticks = Backlog(), _BACKLOG_TICKS
+            self._interruption = self._last_stall
         self._schedule_tick()
 
     def _schedule_tick(self) -> None:
         self.stop()
         self._ticked_at = SystemClock.monotonic()  # unlike the loop time, it advances while the machine is suspended
-        seconds = _BACKLOG_TICK_SECONDS if self._backlog_ticks else _TICK_SECONDS
+        seconds = _BACKLOG_TICK_SECONDS if self._last_stall else _TICK_SECONDS
         self._timer = asyncio.get_running_loop().call_later(seconds, self._tick)
 
     def _tick(self) -> None:
         self._detect_pause()
-        if self._backlog_ticks and self._backlog.is_accepted():
-            self._backlog_ticks -= 1
-            if not self._backlog_ticks:
-                self._cutoff = min(self._cutoff, asyncio.get_running_loop().time())
+        over = [recovery for recovery in {self._last_stall, self._interruption} if recovery and recovery.tick()]
+        if self._last_stall in over:
+            self._last_stall = None
+        if self._interruption in over:
+            self._cutoff, self._interruption = asyncio.get_running_loop().time(), None
         self._schedule_tick()

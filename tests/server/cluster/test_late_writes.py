@@ -270,3 +270,17 @@ async def test_an_unknown_outcome_is_reported_when_the_term_has_ended(three):
 async def test_a_client_cannot_choose_the_term(three):
     for node in three.nodes:
         assert (await write(node, "v", x_caveau_term="999")).status == 200
+
+
+async def test_a_second_replacement_gets_the_full_time_for_its_backlog(three, pause):
+    a, _, _ = three.nodes
+    assert (await write(a, "acknowledged")).status == 200
+    pause(1)
+    three.set_leader(1)
+    three.set_leader(0)
+    await asyncio.sleep(0.9)  # simulated; the first rejection is about to end
+    pause(1)
+    three.set_leader(1)
+    await asyncio.sleep(0.5)
+    assert (await write(a, "late")).status == 503
+    assert await accepts_writes_again(a)
