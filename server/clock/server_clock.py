@@ -47,6 +47,7 @@ class ServerClock(Clock):
         self._system = system or SystemClock()
         self._offset = self._system_offset = self._system.time() - self._system.monotonic()
         self._ahead_since = self._behind_since = self._doubt_deadline = 0.0
+        self._confirmed_offset = float("inf")
         self._has_record = self._expects_time_sync = False
 
     def time(self) -> float:
@@ -71,10 +72,16 @@ class ServerClock(Clock):
         now, trusted = self._read()
         return now != trusted
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether an operator has confirmed the system time in this process, and it has not jumped since."""
+        return abs(self._system.time() - self.monotonic() - self._confirmed_offset) < JUMP_SECONDS
+
     def confirm(self) -> None:
         """Trust the system time."""
+        self._confirmed_offset = self._system.time() - self.monotonic()
         if self.is_in_doubt:
-            self._trust(self._system.time() - self.monotonic(), "has been confirmed")
+            self._trust(self._confirmed_offset, "has been confirmed")
 
     def record(self) -> ClockRecord:
         now, trusted = self._read()

@@ -18,6 +18,7 @@ from ....framework.errors import CaveauError, InvalidRequest, NotFound, Unavaila
 from ....framework.tls.certificates import alternative_names
 from ....framework.tls.name_constraints import forbidden_names
 from ...access.requests.request import LogicalRequest, new_request_id
+from ...clock.server_clock import ServerClock
 from ...mounts.layout import ROOT
 from ...mounts.mounts import Mount, Router
 from ...namespaces.tenant import Tenant
@@ -45,7 +46,8 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
                 return pair
             # Either the clock was ahead then, or it is behind now. Clients accept a replacement in both cases only if
             # it expires no earlier.
-            postdated = pair.certificate
+            if not (isinstance(tenant.clock, ServerClock) and tenant.clock.is_confirmed):
+                postdated = pair.certificate
     if not tenant.namespaces.active:
         raise Unavailable("the active node has not issued a certificate yet")
     return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key, postdated)

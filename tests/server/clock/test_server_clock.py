@@ -178,3 +178,13 @@ def test_a_plugin_test_moves_its_clock_through_the_engine(monkeypatch):
     assert clock.time() == copy.deepcopy(clock).time() == 1060
     del clock.now
     assert clock.time() == 1000
+
+
+def test_a_confirmation_ends_with_the_next_jump():
+    clock = ServerClock(system := FakeClock())
+    assert not clock.is_confirmed
+    clock.confirm()
+    system.advance(7200)
+    assert clock.is_confirmed
+    system.step(-7200)
+    assert not clock.is_confirmed
