@@ -80,8 +80,11 @@ class ServerClock(Clock):
     def confirm(self) -> None:
         """Trust the system time."""
         self._confirmed_offset = self._system.time() - self.monotonic()
+        self._end_doubt()
+
+    def _end_doubt(self) -> None:
         if self.is_in_doubt:
-            self._trust(self._confirmed_offset, "has been confirmed")
+            self._trust(self._system.time() - self.monotonic(), "has been confirmed")
 
     def record(self) -> ClockRecord:
         now, trusted = self._read()
@@ -101,7 +104,7 @@ class ServerClock(Clock):
         elif record.behind_since and now < trusted:  # the active node may have noticed the setback first
             self._behind_since, self.set_back_from = record.behind_since, record.set_back_from
         elif record.time - JUMP_SECONDS < now < max(trusted, record.time + JUMP_SECONDS):
-            self.confirm()  # the data has never seen this node's old offset
+            self._end_doubt()  # the data has never seen this node's old offset
         self._has_record = True
 
     def _read(self) -> tuple[float, float]:

@@ -180,8 +180,10 @@ def test_a_plugin_test_moves_its_clock_through_the_engine(monkeypatch):
     assert clock.time() == 1000
 
 
-def test_a_confirmation_ends_with_the_next_jump():
+def test_a_confirmation_needs_an_operator_and_ends_with_the_next_jump():
     clock = ServerClock(system := FakeClock())
+    for _ in range(2):  # as at each unseal
+        clock.continue_from(clock.record())
     assert not clock.is_confirmed
     clock.confirm()
     system.advance(7200)
