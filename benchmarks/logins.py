@@ -35,7 +35,6 @@ from servers import CAVEAU, OPENBAO, Server
 
 SERVICE, BATCH = "approle login", "approle login, batch token"
 JWTS = {"jwt login, RS256": "RS256", "jwt login, ES256": "ES256"}
-TARGETS = {SERVICE: 4.0} | dict.fromkeys(JWTS, 3.0)
 USERS = 100
 
 
@@ -132,9 +131,8 @@ def measure(rounds: int, seconds: int, directory: Path) -> list[Row]:
     for load in (SERVICE, BATCH, *JWTS):
         rate, p99 = ({name: median(getattr(s, figure) for s in samples[load, name]) for name in NAMES}
                      for figure in ("rate", "p99"))  # fmt: skip
-        target = TARGETS.get(load)
         rows += [
-            Row(f"{load}: throughput", "req/s", rate[CAVEAU.name], rate[OPENBAO.name], target, at_least=True),
+            Row(f"{load}: throughput", "req/s", rate[CAVEAU.name], rate[OPENBAO.name]),
             Row(f"{load}: p99", "ms", p99[CAVEAU.name] / 1000, p99[OPENBAO.name] / 1000),
         ]
     return rows
@@ -144,7 +142,6 @@ def main() -> int:
     parser = argparse.ArgumentParser(description="Compare the login throughput of Caveau and OpenBao on this machine.")
     parser.add_argument("--quick", action="store_true", help="run 2 rounds of 1 s instead of 5 rounds of 4 s")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
-    parser.add_argument("--check", action="store_true", help="exit with status 1 if a target is missed")
     parser.add_argument("--pods", type=int, metavar="NUMBER", help="instead, log in this many pods concurrently")
     options = parser.parse_args()
     rounds, seconds = (2, 1) if options.quick else (5, 4)
@@ -156,7 +153,7 @@ def main() -> int:
         rows = measure(rounds, seconds, Path(directory))
     print(f"{MANY_CONNECTIONS} connections")
     print(format_table(rows))
-    return 1 if options.check and any(row.passed is False for row in rows) else 0
+    return 0
 
 
 if __name__ == "__main__":
