@@ -116,8 +116,32 @@ def machine_directory(name: str) -> str:
     """
     if not _NAME_PATTERN.fullmatch(name):
         raise CommandError(f"{name!a} is not a valid name for a machine.", 1)
-    parent = os.environ.get(DIRECTORY_VARIABLE) or os.path.expanduser("~/.config/caveau-machines")
-    return os.path.abspath(os.path.join(parent, name.lower()))
+    return os.path.join(machines_directory(), name.lower())
+
+
+def machines_directory() -> str:
+    return os.path.abspath(os.environ.get(DIRECTORY_VARIABLE) or os.path.expanduser("~/.config/caveau-machines"))
+
+
+def joined_machines() -> list[str]:
+    """Return the names under which this user has joined. Raises CommandError if they cannot be listed."""
+    try:
+        names = os.listdir(machines_directory())
+    except (FileNotFoundError, NotADirectoryError):
+        return []
+    except OSError as e:
+        raise CommandError(f"Cannot read {e.filename}: {e.strerror}", 1) from e
+    return sorted(name for name in names if _NAME_PATTERN.fullmatch(name) and has_joined(name))
+
+
+def default_machine() -> str:
+    """Return the name of this user's only machine. Raises CommandError if there is none, or more than one."""
+    names = joined_machines()
+    if not names:
+        raise CommandError('This user has not joined as a machine. Run "caveau machine join" first.', 1)
+    if len(names) > 1:
+        raise CommandError(f"This user has joined as several machines. Select one with -machine: {', '.join(names)}", 1)
+    return names[0]
 
 
 def has_joined(name: str) -> bool:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import sys
@@ -10,17 +9,15 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from ...cli import terminal
-from ...cli.client import normalize_path
 from ...cli.errors import CommandError
 from ...cli.flags import Flags
-from ...cli.values import Decimal
-from ..variables import format_skipped_fields, rejection_reason
+from ..variables import format_skipped_fields
+from .fields import VARIABLE_NAME, field_text, unsafe_names
+from .reading import canonical_path
 from .watcher import Secrets
 
 FILE_SUFFIX = "_FILE"  # appended to the name of a variable that holds a file path
-_VARIABLE_NAME = re.compile(r"(?!\.)[^=\0/]+")  # must also be a valid file name
 _MAX_SUGGESTED_NAMES = 20
-_UNPAIRED_SURROGATE = "[\ud800-\udfff]"
 
 
 class Delivery(NamedTuple):
@@ -36,20 +33,20 @@ class Selection:
     def __init__(self, flags: Flags) -> None:
         self._is_machine = bool(flags.get_string("machine"))
         self._suffix = FILE_SUFFIX if flags.get_bool("files") else ""
-        self._secrets = [_canonical(path) for path in flags.get_strings("secret")]
+        self._secrets = [canonical_path(path) for path in flags.get_strings("secret")]
         self._chosen: dict[str, tuple[str, str]] = {}  # the path and field of each -env
         for name, source in flags.get_pairs("env").items():
             path, _, field = source.rpartition("#")
-            if not path or not field or not _VARIABLE_NAME.fullmatch(name):
+            if not path or not field or not VARIABLE_NAME.fullmatch(name):
                 raise CommandError(f"-env={name}={source}: write -env=NAME=PATH#FIELD", 1)
-            self._chosen[name] = _canonical(path), field
+            self._chosen[name] = canonical_path(path), field
         self.env_files: dict[str, list[str]] = {}
         """The secrets of each file. An empty path stands for those of the environment."""
         for text in flags.get_strings("env-file"):
             file, sign, path = text.partition("=")
-            if not file or (sign and not _canonical(path)):
+            if not file or (sign and not canonical_path(path)):
                 raise CommandError(f"-env-file={text}: write -env-file=FILE or -env-file=FILE=PATH", 1)
-            self.env_files.setdefault(os.path.abspath(file), []).append(_canonical(path))
+            self.env_files.setdefault(os.path.abspath(file), []).append(canonical_path(path))
         of_files = (path for paths in self.env_files.values() for path in paths if path)
         self.paths = list(dict.fromkeys([*self._secrets, *(path for path, _ in self._chosen.values()), *of_files]))
         if not self.paths:
@@ -89,16 +86,13 @@ class Selection:
         self, secrets: Secrets, paths: Iterable[str], suffix: str, *, protects_host: bool
     ) -> dict[str, str]:
         """Return the fields that are safe as variables, and warn about the others. Later secrets take precedence."""
-        variables = {}
+        variables: dict[str, str] = {}
         for path in paths:
-            skipped = {}
-            for name, value in sorted(secrets[path].items()):
-                reason = rejection_reason(name, suffix, protects_host=protects_host)
-                if not reason or (name in self._allowed and _VARIABLE_NAME.fullmatch(name)):
-                    variables[name] = self._text(value)
-                elif name not in self._chosen:
-                    skipped[name] = reason
-            if skipped:
+            unsafe = unsafe_names(secrets[path], self._allowed, suffix=suffix, protects_host=protects_host)
+            variables |= {
+                name: self._text(value) for name, value in sorted(secrets[path].items()) if name not in unsafe
+            }
+            if skipped := {name: reason for name, reason in unsafe.items() if name not in self._chosen}:
                 self._warn_once(path, skipped)
         return variables
 
@@ -122,11 +116,4 @@ class Selection:
         return variables
 
     def _text(self, value: Any) -> str:
-        if isinstance(value, Decimal) and self._is_machine:
-            return value.literal  # 19.90, and not 19.9
-        text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, sort_keys=True)
-        return text if text.isascii() else re.sub(_UNPAIRED_SURROGATE, "\ufffd", text)
-
-
-def _canonical(path: str) -> str:
-    return normalize_path(path.strip()).strip("/")
+        return field_text(value, exact_numbers=self._is_machine)

@@ -45,23 +45,36 @@ def format_unit(credential: MachineCredential, declared: Sequence[Flag], flags: 
     if shutil.which(words[0]) is None:
         raise CommandError(f"{words[0]} was not found, or is not executable.", 1)
     watch = [] if flags.is_set("watch") or flags.get_string("signal") else ["-watch"]
-    command = [*_own_command(), "run", *_arguments(declared, flags), *watch, "--", *words]
-    variables = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
-    variables[DIRECTORY_VARIABLE] = os.path.dirname(credential.directory)
+    command = [*own_command(), "run", *_arguments(declared, flags), *watch, "--", *words]
     return _UNIT.format(
         user=pwd.getpwuid(os.geteuid()).pw_name,
         directory=directory.replace("%", "%%"),
-        mounts=f"{_quote(directory)} {_quote(credential.directory)}",
-        environment=" ".join(_quote(f"{name}={value}") for name, value in variables.items()),
-        command=" ".join(_quote(word).replace("$", "$$") for word in command),
+        mounts=f"{quote(directory)} {quote(credential.directory)}",
+        environment=format_environment(credential),
+        command=format_command(command),
     )
 
 
-def _own_command() -> list[str]:
+def format_environment(credential: MachineCredential) -> str:
+    """Return the value of ``Environment=`` with which a unit finds the same programs, Docker and credential."""
+    variables = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
+    variables[DIRECTORY_VARIABLE] = os.path.dirname(credential.directory)
+    return " ".join(quote(f"{name}={value}") for name, value in variables.items())
+
+
+def format_command(words: Sequence[str]) -> str:
+    """Return the value of ``ExecStart=``."""
+    return " ".join(quote(word).replace("$", "$$") for word in words)
+
+
+def own_command() -> list[str]:
+    """Return the words that start this installation of ``caveau`` with this interpreter."""
     path = os.path.abspath(sys.argv[0])
     if path.endswith("__main__.py"):
         return [sys.executable, "-P", "-m", "caveau"]
-    return [path] if os.access(path, os.X_OK) else [sys.executable, path]
+    # The first line of the single-file client names python3, which may be too old on this host.
+    is_client_file = not os.path.exists(__file__)
+    return [path] if os.access(path, os.X_OK) and not is_client_file else [sys.executable, path]
 
 
 def _arguments(declared: Sequence[Flag], flags: Flags) -> Iterator[str]:
@@ -78,7 +91,7 @@ def _arguments(declared: Sequence[Flag], flags: Flags) -> Iterator[str]:
         yield from (f"-{name}={value}" for value in values[type_])
 
 
-def _quote(word: str) -> str:
+def quote(word: str) -> str:
     """Quote a word as systemd.syntax(7) describes, and escape the specifiers."""
     if re.fullmatch(r"[\w@+=:,./-]+", word, re.ASCII):
         return word

@@ -8,14 +8,14 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple
 
 from ...cli.client import APIError, Client, ClientError
-from ...cli.commands.kv_mount import lookup_typed_mount
 from ...cli.errors import CommandError
 from ...cli.token_store import TokenStoreError
 from ...framework.backoff import Backoff
 from ..errors import format_error
-from ..held_secret import HeldSecret, SecretNotFound, read_secret
+from ..held_secret import HeldSecret, SecretNotFound
 from ..lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED
 from .offline_copies import OfflineCopies
+from .reading import Mount, denial_advice, find_mount, read_fields
 from .session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
 
 _log = logging.getLogger("caveau.agent.run")
@@ -40,7 +40,7 @@ class Watcher:
         self._session, self._paths, self._interval, self._clock = session, paths, interval, clock
         self._keeps_copies = keeps_copies
         self._held: dict[str, HeldSecret] = {}
-        self._mounts: dict[str, tuple[str, int, str]] = {}  # by the path of the secret
+        self._mounts: dict[str, Mount] = {}  # by the path of the secret
         self._token = self._copy_error = ""
 
     def watch(self) -> Iterator[Secrets | Failure]:
@@ -84,29 +84,21 @@ class Watcher:
                 if is_denial := is_forbidden or isinstance(error, SecretNotFound):
                     self._update_copy(path, None)
                 # The mount is looked up again, because it may have been upgraded or replaced.
-                step, exit_code = ("reading", 1) if self._mounts.pop(path, None) else ("finding", 2)
+                mount = self._mounts.pop(path, None)
+                step, exit_code = ("reading", 1) if mount else ("finding", 2)
                 message = f"Error {step} {path}: {error}"
                 if is_forbidden and isinstance(self._session, MachineSession):
-                    grant = f"caveau grant add -user=machine-{self._session.credential.name} {path}"
-                    message = f"{message.rstrip()}\n\nTo let this machine read a KV secret, its owner can run: {grant}"
+                    message = f"{message.rstrip()}\n\n{denial_advice(self._session.credential.name, path, mount)}"
                 yield Failure(message, is_denial, exit_code)
 
     def _refresh_secret(self, client: Client, path: str) -> None:
         held = self._held.get(path)
         if held and (held.plan.due > self._clock() or held.renew(client, self._clock, RENEWAL_THRESHOLD)):
             return
-        name, _, query = path.partition("?")
         if path not in self._mounts:
-            self._mounts[path] = lookup_typed_mount(client, name)
-        mount, version, engine = self._mounts[path]
-        api_path = f"{mount}/data/{name.removeprefix(mount).strip('/')}" if version == 2 else name
-        response = read_secret(client, api_path, query, name=api_path)
-        fields = response.get("data") or {}
-        if version == 2:
-            fields = fields.get("data")
-        if response.get("wrap_info") or not isinstance(fields, dict):
-            raise SecretNotFound("the server returned no fields, because the secret is destroyed or needs an approval")
-        if is_kv := engine in ("kv", "generic"):
+            self._mounts[path] = find_mount(client, path)
+        fields, _, response = read_fields(client, self._mounts[path], path)
+        if is_kv := self._mounts[path].is_kv:
             response["data"] = None  # Its editor could otherwise schedule the next read, by imitating a static role.
         held = HeldSecret.from_response(response, fields, self._clock(), self._interval, RENEWAL_THRESHOLD)
         self._held[path] = held

@@ -221,7 +221,7 @@ def test_compose_gets_the_value_in_both_forms(host):
 def test_the_unit_has_the_same_command_line(host):
     unit = host.run("-print-unit", "-secret=secret/app", "-interval=90s", "sh", "-c", 'echo "$PW" 5%\n', ";").stdout
     arguments = r'-machine=nas -secret=secret/app -interval=1m30s -watch -- sh -c "echo \"$$PW\" 5%%\x0a" ";"'
-    assert f"\nExecStart={host.client[1]} run {arguments}\n" in unit
+    assert f"\nExecStart={' '.join(host.client)} run {arguments}\n" in unit
     assert f"\nWorkingDirectory={host.directory}\n" in unit
     (host.directory / "app.service").write_text(unit)
     subprocess.run([find("systemd-analyze"), "verify", host.directory / "app.service"], check=True)
