@@ -26,7 +26,7 @@ from .config import AgentConfig, VaultConfig
 from .login import Login, LoginFailed
 from .persistence import FilePersistence, Persistence
 from .rendering import FileTarget, Renderer, RenderFailed, RetryPolicy, Target, VariableTarget
-from .supervisor import Supervisor
+from .supervisor import Supervisor, exit_code
 
 if TYPE_CHECKING:
     from .proxy import Proxy
@@ -117,7 +117,9 @@ class Agent:
             )
             self.unfinished = {"sinks"}
             if config.exec:
-                self.supervisor = self.components["exec"] = Supervisor(config.exec, self.exit_codes.put)
+                self.supervisor = self.components["exec"] = Supervisor(
+                    config.exec, lambda status: self.exit_codes.put(exit_code(status))
+                )
             if targets := self.targets():
                 self.unfinished.add("templates")
                 self.renderer = self.components["template"] = Renderer(
@@ -153,6 +155,9 @@ class Agent:
         """Start all components, handle reloads, and stop them again. Returns the exit code."""
         for number, code in ((signal.SIGTERM, 0), (signal.SIGINT, 0), (signal.SIGHUP, _RELOAD)):
             signal.signal(number, lambda *_, code=code: self.exit_codes.put(code))
+        if supervisor := self.supervisor:  # They would kill the agent, and leave its child running.
+            for number in (signal.SIGUSR1, signal.SIGUSR2, signal.SIGQUIT):
+                signal.signal(number, lambda received, _: supervisor.signal(received))
         threads = [
             Thread(target=self.run_component, args=item, name=item[0], daemon=True) for item in self.components.items()
         ]

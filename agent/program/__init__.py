@@ -1,1 +1,4 @@
-"""``caveau run``. It is part of the single-file client, so it uses neither templates nor a configuration."""
+"""``caveau sync``, ``exec`` and ``run``, with their login, selection of secrets and files.
+
+The package is part of the single-file client, so it must not import the server or the agent's configuration.
+"""

@@ -1,4 +1,4 @@
-"""Turns the flags of ``caveau run`` and the fields of secrets into variables."""
+"""Turns the flags of ``caveau run`` or ``exec`` and the fields of secrets into variables."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ class Delivery(NamedTuple):
 class Selection:
     """The secrets that the flags select. Raises CommandError if a flag is malformed."""
 
-    def __init__(self, flags: Flags) -> None:
-        self._is_machine = bool(flags.get_string("machine"))
+    def __init__(self, flags: Flags, *, is_machine: bool) -> None:
+        self._is_machine = is_machine
         self._suffix = FILE_SUFFIX if flags.get_bool("files") else ""
         self._secrets = [canonical_path(path) for path in flags.get_strings("secret")]
         self._chosen: dict[str, tuple[str, str]] = {}  # the path and field of each -env
@@ -62,7 +62,7 @@ class Selection:
         so that a field that was added later cannot keep the services down after a power cut.
         """
         if self._skipped and self._is_machine and sys.stderr.isatty():
-            raise CommandError("The command was not started. Allow these fields, or remove them from the secret.", 1)
+            raise CommandError("The command was not started. Allow, rename or remove these fields.", 1)
 
     def apply(self, secrets: Secrets) -> Delivery:
         """Raises CommandError if a field is missing, or cannot be written to a file."""
@@ -77,6 +77,13 @@ class Selection:
         paths = [path for entry in listed for path in ([entry] if entry else self._secrets)]
         # Compose takes its own settings from .env, and from any file that --env-file names.
         variables = self._safe_fields(secrets, paths, "", protects_host=True)
+        for name in sorted(variables.keys() - self._allowed - self._chosen.keys()):
+            try:
+                dotenv.render({name: variables[name]})
+            except dotenv.DotenvError:
+                del variables[name]
+                self._skipped.add(name)
+                self._warn_once(format_skipped_fields(file, {name: "not usable in an env file"}, "Rename the field."))
         try:
             return dotenv.render(variables | self._chosen_fields(secrets, self.paths if "" in listed else paths))
         except dotenv.DotenvError as error:
@@ -93,15 +100,17 @@ class Selection:
                 name: self._text(value) for name, value in sorted(secrets[path].items()) if name not in unsafe
             }
             if skipped := {name: reason for name, reason in unsafe.items() if name not in self._chosen}:
-                self._warn_once(path, skipped)
+                self._report_unsafe(path, skipped)
         return variables
 
-    def _warn_once(self, path: str, skipped: Mapping[str, str]) -> None:
+    def _report_unsafe(self, path: str, skipped: Mapping[str, str]) -> None:
         remedy = f"To set one anyway, use -env=NAME={path}#FIELD"
         if self._is_machine and (names := [name for name in skipped if re.fullmatch(r"\w{1,64}", name, re.ASCII)]):
             self._skipped.update(names)
             remedy = f"If you trust everyone who can edit it, add -allow={','.join(names[:_MAX_SUGGESTED_NAMES])}"
-        warning = format_skipped_fields(path, skipped, remedy)
+        self._warn_once(format_skipped_fields(path, skipped, remedy))
+
+    def _warn_once(self, warning: str) -> None:
         if warning not in self._warnings:
             self._warnings.add(warning)
             terminal.warn(warning)

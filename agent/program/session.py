@@ -1,14 +1,15 @@
-"""The token of ``caveau run``: that of the CLI, or one for which a machine logs in."""
+"""The token that reads the secrets: that of the CLI, or one for which a machine logs in."""
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 from typing import Any
 
 from ...cli import token_store, values
-from ...cli.client import APIError, Client, ClientError
+from ...cli.client import APIError, Client, ClientError, retry_delay
 from ...cli.client_settings import Settings
 from ...cli.machine_credentials import MachineCredential, load_credential
 from ...cli.transport import Headers, Response, TransportError
@@ -17,7 +18,8 @@ from ..lifetimes import RenewalPlan, is_temporary, plan_renewal
 from ..tokens import INVALID_TOKEN_STATUSES, Token, is_token_valid, look_up_token
 
 RENEWAL_THRESHOLD = 0.8
-_MACHINE_TIMEOUT_SECONDS = 20.0
+MACHINE_TIMEOUT_SECONDS = 20.0
+_FIRST_LOOKUP_RETRIES = 6
 
 
 class LoginDenied(ClientError):
@@ -54,11 +56,27 @@ class Session:
     def _log_in(self) -> Token:
         text = token_store.current_token()
         try:
-            return look_up_token(self._client, text)
+            return self._look_up(text)
         except APIError as error:
             if is_temporary(error.status):
                 raise
             return Token(text, 0, False)  # It may lack the default policy. If it is invalid, the reads will say so.
+
+    def _look_up(self, text: str) -> Token:
+        """Outlast a rate limit or an election at the start, where a failure is final."""
+        for attempt in range(0 if self._token else _FIRST_LOOKUP_RETRIES):
+            try:
+                return look_up_token(self._client, text)
+            except APIError as error:
+                if error.status not in (429, 503) or (error.status == 503 and self._is_sealed()):
+                    raise
+                time.sleep(retry_delay(attempt + 1, error.retry_after))
+        return look_up_token(self._client, text)
+
+    def _is_sealed(self) -> bool:
+        with suppress(ClientError):
+            return bool(self._client.with_settings(namespace="").request_data("GET", "sys/seal-status").get("sealed"))
+        return False
 
 
 class _ServerOnlyClient(Client):
@@ -82,21 +100,21 @@ class _ServerOnlyClient(Client):
         raise TransportError(f"the response with status {response.status} is not from the server")
 
 
-def _client_of(credential: MachineCredential) -> Client:
-    connection = credential.client(_MACHINE_TIMEOUT_SECONDS)
+def _client_of(credential: MachineCredential, timeout: float) -> Client:
+    connection = credential.client(timeout)
     return _ServerOnlyClient(connection.settings, connection)
 
 
 class MachineSession(Session):
     """Logs in with the credential of ``caveau machine join``. Raises CommandError if there is none."""
 
-    def __init__(self, name: str, clock: Callable[[], float]) -> None:
-        self.credential = load_credential(name)
-        super().__init__(_client_of(self.credential), clock)
+    def __init__(self, name: str, clock: Callable[[], float], timeout: float = MACHINE_TIMEOUT_SECONDS) -> None:
+        self.credential, self._timeout = load_credential(name), timeout
+        super().__init__(_client_of(self.credential, timeout), clock)
 
     def client(self) -> Client:
         if (credential := load_credential(self.credential.name)) != self.credential:  # The host has joined again.
-            self.credential, self._client, self._token = credential, _client_of(credential), None
+            self.credential, self._client, self._token = credential, _client_of(credential, self._timeout), None
         return super().client()
 
     def _log_in(self) -> Token:

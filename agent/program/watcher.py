@@ -1,4 +1,4 @@
-"""Reads the secrets of ``caveau run``, keeps them valid, and maintains a machine's offline copies."""
+"""Reads the secrets of a program, keeps them valid, and maintains a machine's offline copies."""
 
 from __future__ import annotations
 
@@ -43,18 +43,23 @@ class Watcher:
         self._mounts: dict[str, Mount] = {}  # by the path of the secret
         self._token = self._copy_error = ""
 
+    def read_once(self) -> Iterator[Secrets | Failure]:
+        """Read or renew what is due. Yield each failure as it happens, and then the secrets that are known."""
+        yield from self._refresh()
+        yield {path: held.value for path, held in self._held.items()}
+
     def watch(self) -> Iterator[Secrets | Failure]:
-        """Yield each failure as it happens, and the secrets that are known after each round. This never ends."""
+        """Repeat ``read_once`` whenever something is due. This never ends."""
         failed_rounds = 0
         while True:
-            failure = None
-            for failure in self._refresh():
-                yield failure
-            yield {path: held.value for path, held in self._held.items()}
-            failed_rounds = failed_rounds + 1 if failure else 0
+            has_failed = False
+            for event in self.read_once():
+                has_failed |= isinstance(event, Failure)
+                yield event
+            failed_rounds = failed_rounds + 1 if has_failed else 0
             now = self._clock()
             times = [self._session.due, *(held.plan.due for held in self._held.values())]
-            if failure:  # Only what has failed is still due. It must not delay the renewal of the other leases.
+            if has_failed:  # Only what has failed is still due. It must not delay the renewal of the other leases.
                 times = [now + _BACKOFF.delay(failed_rounds), *(due for due in times if due > now)]
             time.sleep(min(max(min(times) - now, 0), MAX_SLEEP_SECONDS))
 

@@ -18,6 +18,7 @@ _ROOT = Path(__file__).parents[2]
 _MODULES = """
     cli/* cli/commands/* agent/program/*
     agent/errors agent/held_secret agent/lifetimes agent/supervisor agent/tokens agent/variables
+    agent/inheritance agent/process_tree
     framework/backoff framework/clock framework/errors framework/event_types framework/moved framework/records
     framework/clients/proxies framework/formats/cidr framework/formats/globs framework/formats/hcl
     framework/host/files framework/host/paths framework/host/systemd framework/tls/trust framework/trials
