@@ -33,7 +33,7 @@ class RecordKind(IntEnum):
     BASE = 2  # an entry with which the log starts again
     VOTE = 3  # the current term; the payload is the node for which this node voted in it
     NEXT = 4  # the last record of a segment that is followed by another
-    END = 5  # the log was closed properly here
+    END = 5  # has no effect: it pads a flush, or shows that the last flush was complete when the log was closed
 
 
 _KIND_BYTES = {kind.value: struct.pack("<I", kind) for kind in RecordKind}

@@ -5,6 +5,9 @@ Raft is safe only if a node never forgets the entries that it has acknowledged a
 startup, a torn write at the end is truncated, because it was never acknowledged. Any other damage is an error, because
 other nodes may rely on the missing records.
 
+Each flush is padded to the end of a block. Flash without power protection can destroy the whole block that it is
+writing, which must therefore not contain an earlier, acknowledged record.
+
 Segments whose entries are compacted are deleted or recycled.
 """
 
@@ -33,6 +36,7 @@ _log = logging.getLogger(__name__)
 
 SEGMENT_BYTES = 8 << 20
 """A larger entry gets a segment of its own."""
+BLOCK_BYTES = 4096
 
 REPAIR_HINT = "`caveau operator repair` salvages a single node, and has advice for a member of a cluster"
 
@@ -272,8 +276,7 @@ class Wal:
         while self._queue:
             record = self._queue.popleft()
             record_bytes = RECORD_HEADER_BYTES + len(record.payload)
-            is_full = offset + record_bytes + RECORD_HEADER_BYTES > self._active_file().size  # leave space for NEXT
-            if is_full or self._must_roll_over:
+            if self._size_for(offset + record_bytes) > self._active_file().size or self._must_roll_over:
                 self._must_roll_over = False
                 self._write_records(encoded_records, offset)
                 self._roll_over(record_bytes)
@@ -285,7 +288,22 @@ class Wal:
             encoded_records.append(encoded)
             offset += len(encoded)
             self._track_record(record)
-        self._write_records(encoded_records, offset)
+        if padding_bytes := self._padding_after(offset):
+            # Earlier releases skip an END record, but would take a gap or a new kind of record for damage.
+            padding = Record(RecordKind.END, 0, 0, bytes(padding_bytes - RECORD_HEADER_BYTES))
+            encoded, self._chain = encode_record(padding, self._segment_number, self._chain, self._durable_offset)
+            encoded_records.append(encoded)
+        self._write_records(encoded_records, offset + padding_bytes)
+
+    def _padding_after(self, offset: int) -> int:
+        """Return the size of the record that reaches from ``offset`` to the start of a block, or 0 for none."""
+        # Simulations use smaller segments, which padding would fill with a few flushes.
+        gap = -offset % BLOCK_BYTES if self._segment_bytes >= SEGMENT_BYTES else 0
+        return gap + BLOCK_BYTES if 0 < gap < RECORD_HEADER_BYTES else gap
+
+    def _size_for(self, end: int) -> int:
+        """Return the size of a segment that has space for records up to ``end``, their padding and a NEXT record."""
+        return end + self._padding_after(end) + RECORD_HEADER_BYTES
 
     def _write_records(self, encoded_records: list[bytes], end: int) -> None:
         """Write encoded records at the current offset with one system call, and advance the offset to ``end``."""
@@ -334,7 +352,7 @@ class Wal:
         possible."""
         size = max(
             self._segment_bytes,
-            SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + len(self._vote.payload) + record_bytes + RECORD_HEADER_BYTES,
+            self._size_for(SEGMENT_HEADER_BYTES + RECORD_HEADER_BYTES + len(self._vote.payload) + record_bytes),
         )
         spare = self._find_spare() if size == self._segment_bytes else None
         name = spare or _CREATING_NAME

@@ -11,7 +11,7 @@ import pytest
 from caveau.framework.errors import StoreError
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.storage.raft.log.disk import Directory, is_disk_full
-from caveau.storage.raft.log.wal import Entry, Wal
+from caveau.storage.raft.log.wal import BLOCK_BYTES, Entry, Wal
 
 SEGMENT_BYTES = 2048
 
@@ -311,3 +311,16 @@ def test_one_sync_covers_all_queued_records() -> None:
         wal.append(entry(index))
     wal.flush()
     assert disk.syncs == before + 1
+
+
+# The first entry ends early in its block, too late for a padding record, exactly at the end, or in a new segment.
+@pytest.mark.parametrize("size", [50, 4030, 4036, (8 << 20) - 200])
+def test_a_destroyed_block_takes_no_earlier_flush_with_it(size: int) -> None:
+    wal = Wal(disk := SimulatedDisk())
+    wal.open()
+    wal.append(entry(1, size=size))
+    wal.flush()
+    number, offset = wal.durable_end
+    block = offset - offset % BLOCK_BYTES  # in which the next flush starts
+    disk.files[f"{number:016x}.wal"].durable[block : block + BLOCK_BYTES] = b"\xff" * BLOCK_BYTES
+    assert Wal(disk).open().entries == [entry(1, size=size)]
