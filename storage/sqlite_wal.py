@@ -79,7 +79,10 @@ def read_only(database: Path, *, with_wal: bool = True) -> Iterator[sqlite3.Conn
     """
     shared_memory = Path(f"{database}-shm")
     had_shared_memory = exists(shared_memory)
-    options = f"readonly_shm={int(had_shared_memory)}" if with_wal and has_wal(database) else "immutable=1"
+    # SQLite must be free to rebuild the -shm file, which is only an index. Where it cannot, as with ``readonly_shm`` or
+    # on a read-only disk, it fails with "locking protocol" for a WAL of which a power cut has left only the header.
+    has_frames = with_wal and has_wal(database) and wal_path(database).stat().st_size > _WAL_HEADER_BYTES
+    options = f"immutable={int(not has_frames)}"
     try:
         with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro&{options}", uri=True)) as connection:
             connection.text_factory = lambda text: text.decode(errors="replace")
@@ -117,6 +120,16 @@ def read_wal(database: Path) -> WalContents:
                 committed = len(frames) if database_pages else committed
             previous = stored[0], stored[1]
     return WalContents(frames[:committed], header_is_intact)
+
+
+def read_page_from_wal(database: Path, page: int) -> bytes:
+    """Return the version of a page that SQLite recovers from the WAL, or nothing if it has none. Raises OSError."""
+    for frame in reversed(read_wal(database).accepted().frames):
+        if frame.page == page:
+            with wal_path(database).open("rb") as file:
+                file.seek(frame.offset)
+                return file.read(PAGE_BYTES)
+    return b""
 
 
 def _checksum(data: bytes, previous: Checksum) -> Checksum:

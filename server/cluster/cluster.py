@@ -355,7 +355,8 @@ class Cluster(ClusterNode):
         or this node's peer unseal data for reloading if they are affected.
         """
         self.state_changed.set()
-        if keys is None:
+        # After a crash, the store can finish a restore while it opens, which is before the healer is created.
+        if keys is None and hasattr(self, "healer"):
             self.healer.on_state_replaced()
         if keys is None or CA_KEY in keys:
             self.rotation.changed = True

@@ -14,7 +14,7 @@ import orjson
 
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.host.files import UNREADABLE_ERRNOS, decode_file_text
+from ...framework.host.files import UNREADABLE_ERRNOS, decode_file_text, write_private
 from ...framework.records import record_class
 from ...framework.tls.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
@@ -173,7 +173,7 @@ class Settings:
         node = self.node_id or member_id or stored or str(uuid.uuid4())
         if node != stored:
             try:
-                file.write_text(node + "\n")
+                write_private(file, f"{node}\n".encode())  # durably, because the list of members will refer to it
             except OSError:
                 if not self.node_id:  # a configured id is only stored for `operator raft recover`
                     raise

@@ -98,6 +98,8 @@ def find_loss(location: Location) -> Loss | None:
         state = "empty" if exists(database) else "missing"
         had_data = recorded is not None or has_wal(database)
         return Loss(f"{database}: the file had data, and is now {state}", is_damage=False) if had_data else None
+    if recorded is None and exists(Path(f"{database}-journal")) and not has_wal(database):
+        return None  # only a new database has this journal, with which SQLite undoes its interrupted first write
     if has_foreign_wal(database, wal := read_wal(database)):
         return Loss(describe_foreign_wal(database), is_damage=True)
     # Each commit is synced before the next one starts, so a crash can tear only the last one.

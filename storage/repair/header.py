@@ -9,7 +9,7 @@ from pathlib import Path
 from ...framework.errors import InvalidRequest
 from .. import digest
 from ..schema import FORMAT, has_expected_schema, version
-from ..sqlite_wal import read_only
+from ..sqlite_wal import read_only, read_page_from_wal
 
 _PLAUSIBLE_LATER_FORMATS = range(FORMAT + 1, FORMAT + 4)
 """Any other unknown format number is taken for damage."""
@@ -39,11 +39,16 @@ def has_damaged_header(database: Path, connection: sqlite3.Connection, applicati
     with database.open("rb") as file:
         header = file.read(100)
     return not (
-        all(header.startswith(values, offset) for offset, values in _FIXED_FIELDS.items())
+        # A power cut during a checkpoint can tear the header. SQLite then uses the page that is still in the WAL.
+        (_has_fixed_fields(header) or _has_fixed_fields(read_page_from_wal(database, 1)))
         and connection.execute("PRAGMA application_id").fetchone() == (application_id,)
         and 1 <= version(connection) <= FORMAT
         and has_expected_schema(connection)
     )
+
+
+def _has_fixed_fields(header: bytes) -> bool:
+    return all(header.startswith(values, offset) for offset, values in _FIXED_FIELDS.items())
 
 
 def only_looks_empty(database: Path) -> bool:

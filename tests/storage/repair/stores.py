@@ -86,4 +86,5 @@ def flip(file, where, offset=0):
 
 
 def contents(path):
-    return {file.name: file.read_bytes() for file in path.iterdir() if file.is_file()}
+    """The content of SQLite's -shm file is left out. It is an index, which every reader rebuilds."""
+    return {file.name: file.name.endswith("-shm") or file.read_bytes() for file in path.iterdir() if file.is_file()}

@@ -2,12 +2,15 @@
 
 import asyncio
 import shutil
+import sqlite3
+from contextlib import closing
 
 import pytest
 from caveau.storage import checkpoint_scheduler
 from caveau.storage.raft.log.wal import Wal
 from caveau.storage.raft.repair import force
 from caveau.storage.repair.alarm import Alarm
+from caveau.storage.repair.check import check_files
 from caveau.storage.repair.healing import prepare_single_node
 from caveau.storage.repair.location import Location, RepairNeeded
 from caveau.storage.sqlite import SqliteStore
@@ -137,3 +140,39 @@ def test_an_idle_store_empties_its_wal(tmp_path, monkeypatch):
     asyncio.run(write_and_wait())
     with read_only(tmp_path / "copy") as copy:
         assert copy.execute("SELECT count(*) FROM entries").fetchone() == (2,)
+
+
+async def entries_after_start(path):
+    store = SqliteStore(path)
+    await store.open()
+    try:
+        return {key: await store.get(key) for key in await store.keys("key/", "", 100)}
+    finally:
+        await store.close()
+
+
+@pytest.mark.parametrize("rest", [b"", bytes(5000)], ids=["nothing", "zeros"])
+def test_a_wal_of_which_only_the_header_was_synced_is_no_damage(tmp_path, rest):
+    other = asyncio.run(write_sqlite(tmp_path / "other", batches(1), crashed=True))
+    path = write_raft(tmp_path / "raft", batches(20), applied=10)
+    (path / f"{STATE}-wal").write_bytes((other / "caveau.sqlite3-wal").read_bytes()[:32] + rest)
+    (path / f"{STATE}-shm").write_bytes(bytes(32768))
+    assert check_files(path) == []
+    assert start(path) == ALL_ROWS
+
+
+def test_a_header_that_a_checkpoint_has_torn_is_taken_from_the_wal(tmp_path):
+    path = asyncio.run(write_sqlite(tmp_path / "data", [ALL_ROWS | {"large": bytes(40_000)}], crashed=True))
+    overwrite(path / "caveau.sqlite3", 0, bytes(512))
+    assert check_files(path) == []
+    assert asyncio.run(entries_after_start(path)) == ALL_ROWS
+    assert Alarm.load(Location.find(path)) is None
+
+
+def test_sqlite_undoes_the_torn_first_write_of_a_new_database(tmp_path):
+    (new := tmp_path / "new").mkdir()
+    with closing(sqlite3.connect(new / "caveau.sqlite3")) as database:
+        database.executescript("PRAGMA cache_size = 1; BEGIN; CREATE TABLE spilled AS SELECT zeroblob(200000)")
+        path = shutil.copytree(new, tmp_path / "data")
+    overwrite(path / "caveau.sqlite3", 0, bytes(512))
+    assert asyncio.run(entries_after_start(path)) == {}
