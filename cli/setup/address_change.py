@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from ..client import Client
 from ..errors import CommandError
 from ..flags import Flags
-from . import own_ca
+from . import joined_machines, own_ca
 from .endpoint import Endpoint, requested_name, selects_tls
 from .site import Site, load_config
 from .snapshot import SavedAddress
@@ -34,12 +34,21 @@ class AddressChange(NamedTuple):
         old, new = self.old, self.new
         return old.url == new.url or (old.uses_own_ca and new.uses_own_ca and old.port == new.port)
 
-    def describe(self) -> str:
+    @property
+    def disconnects_machines(self) -> bool:
+        """A host keeps the address that it has joined, and trusts either the server's own CA or others."""
+        return not self.keeps_old_address or self.old.uses_own_ca != self.new.uses_own_ca
+
+    def describe(self, site: Site) -> str:
         text = f"\nThis restarts the server at {self.new.describe()}."
         if self.new.url != self.old.url:
             text += "\nThe OIDC issuer changes: you must update each application that logs in through Caveau."
         if self.new.host != self.old.host:
             text += "\nExisting passkeys do not work in another domain: users without a password need a new invitation."
+        if self.disconnects_machines:
+            text += f"\n{joined_machines.warning(site)}"
+        elif self.new != self.old and not self.new.uses_own_ca:
+            text += "\nHosts that have joined must join again if the CA changes, unless both CAs are public."
         return text
 
     def store(self, client: Client) -> list[str]:
@@ -53,6 +62,8 @@ class AddressChange(NamedTuple):
         previous = Endpoint.from_metadata(old, stored["metadata"], self.old.port) if stored else self.old
         keep = self._replace(old=previous).keeps_old_address
         tasks = [*_move_passkeys(client, passkeys, old, new, keep=keep), *_move_urls(client, old, new, keep=keep)]
+        if self._replace(old=previous).disconnects_machines:
+            tasks += joined_machines.tasks(client)
         if self.new.behind_proxy and not self.old.behind_proxy:
             tasks += [
                 f"Logins at auth/{mount} need a proxy that forwards client certificates."
@@ -61,7 +72,9 @@ class AddressChange(NamedTuple):
             ]
         if old != new:
             if namespaces := _list(client, "sys/namespaces"):
-                tasks.append(f"Check the applications, passkey origins and PKI URLs in {', '.join(namespaces)}.")
+                tasks.append(
+                    f"Check the applications, machines, passkey origins and PKI URLs in {', '.join(namespaces)}."
+                )
             if applications := _list(client, "identity/oidc/client"):
                 tasks.append(f"Replace {old} with {new} in these applications: {', '.join(applications)}.")
             tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")

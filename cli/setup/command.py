@@ -105,7 +105,7 @@ def _setup(run: Invocation, site: Site) -> int:
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
     if change:
-        print(change.describe(), flush=True)
+        print(change.describe(site), flush=True)
     if complete and run.flags.get_strings("name"):
         print("\n-name applies only to a new server. To change the address of this one, use -new-name.", flush=True)
     if replaces_data:

@@ -68,6 +68,26 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     return address
 
 
+async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
+    """Return the AppRoles of the root namespace that have an entity. Raises CaveauError and OSError."""
+    from ...framework.toolkit.folder import Folder
+    from ...framework.toolkit.intact_reads import IntactView
+    from ...server.identity.records import Entity
+    from ...server.maintenance.snapshots.reader import open_snapshot
+    from ...server.mounts.layout import ROOT
+    from ...storage.store import Store
+
+    async with open_snapshot(snapshot) as reader:
+        await reader.unseal(await asyncio.to_thread(make_seal, site, ""), ())
+        view = IntactView(Store(reader.state, reader.barrier))
+        return [
+            alias.metadata.get("role_name") or entity.name.removeprefix("machine-")
+            async for _, entity in Folder(f"{ROOT.prefix}identity/entity/", Entity).items(view)
+            for alias in entity.aliases
+            if alias.mount_accessor.startswith("auth_approle_")
+        ]
+
+
 def make_seal(site: Site, key: str) -> ServerSeal:
     """Create the seal that the server has, or is going to have, with ``key`` in place of its key file."""
     from ...server.config import load

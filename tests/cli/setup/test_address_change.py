@@ -49,6 +49,21 @@ def test_a_rename_moves_what_repeated_the_old_address_and_reports_the_rest(tmp_p
             served_certificate(port, server.ca_file.read_text(), name)
 
 
+def test_the_machines_that_must_join_again_are_named_before_the_change(tmp_path):
+    server = HomeServer(tmp_path / "machine")
+    server.set_up("-name=old.lan", f"-port={free_port()}")
+    with server.running():
+        admin, schedule = server.admin(), "sys/storage/raft/snapshot-auto/{}/daily"
+        admin.write("sys/auth/approle", {"type": "approle"})
+        admin.write("identity/machine", {"name": "mediabox"})
+        before = admin.read(schedule.format("status"))["data"]["last_good_snapshot"]
+        admin.write(schedule.format("config"), {})
+        until(lambda: admin.read(schedule.format("status"))["data"]["last_good_snapshot"] != before)
+    assert "join" not in server.set_up("-new-name=other.lan", "-dry-run")  # old.lan still works
+    assert "mediabox" in server.set_up("-proxy=https://caveau.example.com", "-dry-run")
+    assert "must join again: mediabox" in server.set_up("-proxy=https://caveau.example.com")
+
+
 def test_a_restore_without_the_external_certificate_uses_the_private_ca(tmp_path):
     pair, port = CertificateAuthority(tmp_path).issue("server", hosts=(HOST_NAME,)), free_port()
     old, new = HomeServer(tmp_path / "old"), HomeServer(tmp_path / "new")

@@ -1,0 +1,36 @@
+"""Names the machines whose hosts must join again after a change of the server's address or CA."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Iterable
+from contextlib import suppress
+
+from ...framework.errors import CaveauError
+from ...framework.host.paths import list_directory
+from ..client import Client
+from ..commands.identity_output import printable
+from .site import Site
+from .snapshot import read_machine_names
+
+_REMEDY = 'For each, run "caveau machine new-code NAME", and then "caveau machine join -force" on its host.'
+
+
+def warning(site: Site) -> str:
+    """Return the warning for the plan. It is based on a snapshot, because only a restart gives the setup a token."""
+    names = []
+    with suppress(CaveauError, OSError, ValueError):
+        newest = max(list_directory(site.snapshots, "*.snap"), key=lambda file: file.stat().st_mtime)
+        names = asyncio.run(read_machine_names(site, newest))
+    text = "Hosts that have joined get no more changes of their secrets until they join again."
+    return text + (f"\nThe newest snapshot has these machines: {_format(names)}." if names else "")
+
+
+def tasks(client: Client) -> list[str]:
+    """Return what the operator has to do for the current machines. Raises ClientError."""
+    names = [machine["name"] for machine in client.request_data("GET", "identity/machine")["machines"]]
+    return [f"These machines must join again: {_format(names)}. {_REMEDY}"] if names else []
+
+
+def _format(names: Iterable[str]) -> str:
+    return ", ".join(map(printable, sorted(set(names))))
