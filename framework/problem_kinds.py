@@ -165,6 +165,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
     ),
     "statistics": ProblemKind("Usage statistics are incomplete", _RETRIED, ends_with_role=True),
+    "machine_behind": ProblemKind(
+        "A change has not arrived on a machine",
+        "Run `caveau sync status` on the host. If it is often off, run `caveau machine tune NAME -notify=false`.",
+        ends_with_role=True,
+    ),
     "webhook": ProblemKind(
         "A webhook is not receiving events", "Fix the receiver, and save the webhook again to retry immediately."
     ),

@@ -70,13 +70,31 @@ def show(run: Invocation) -> int:
         machine = extract_data(run, run.client.request_secret("GET", _machine_path(run), query=_mount_field(run)))
     if not run.is_table:
         return run.print_data(machine)
-    return run.print_table([
+    run.print_table([
         ("Name", machine["name"]),
         ("Access", _access(machine)),
         ("Last login", _last_login(machine)),
         ("AppRole", f"auth/{machine['mount']}role/{machine['name']}"),
         ("Entity", printable(machine["entity_name"]) or "n/a"),
+        *([] if machine.get("notify", True) else [("Notifications", "off")]),
     ])  # fmt: skip
+    for host in machine.get("hosts", ()):  # older servers have no reports
+        seen = (
+            f"was last seen at {time}" if (time := host["last_seen"]) else "has not reported since the server started"
+        )
+        run.echo(f"\n{printable(host['name'])} {seen}.\n")
+        run.print_table([_project_row(project) for project in host["projects"]], ("Project", "Status", "Secrets"))
+    return 0
+
+
+def tune(run: Invocation) -> int:
+    flags = [flag for flag in ("clear-reports", "notify") if run.flags.is_set(flag)]
+    if not flags:
+        raise CommandError("Specify -notify=true, -notify=false or -clear-reports.", 1)
+    with run.on_error(f"Error tuning {run.args[0]}"):
+        body = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags}
+        run.client.write(f"{_machine_path(run)}/tune", _mount_field(run) | body)
+    return run.echo(f"Success! Tuned the machine {run.args[0]}.")
 
 
 def remove(run: Invocation) -> int:
@@ -131,6 +149,16 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
         f"Enter this join code. It works once, until {code['expire_time']}:\n\n    {code['join_code']}\n\n"
         f"Then start a service with its secrets:\n\n    {run_command(code['name'], secrets)}"
     )
+
+
+def _project_row(project: dict[str, Any]) -> tuple[str, str, str]:
+    secrets = []
+    for path, secret in project["secrets"].items():
+        latest = f"the latest is v{secret['latest_version']}" if secret["latest_version"] else "deleted"
+        version = f" v{secret['version']}" if secret["version"] else ""
+        secrets.append(printable(path) + version + f" ({latest})" * (secret["status"] == "behind"))
+    status = f"failing: {project['failure']}" if project["failure"] else project["status"]
+    return printable(project["name"]), status, ", ".join(secrets)
 
 
 def _last_login(machine: dict[str, Any]) -> str:
@@ -211,13 +239,29 @@ MACHINE = Group(
         Command(
             "show",
             show,
-            "Shows a machine's access, last login, AppRole and entity.\n\n    $ caveau machine show nas",
+            "Shows a machine's access and last login, and whether its projects are current, behind or failing.\n\n"
+            "    $ caveau machine show nas",
             summary="Show a machine",
             usage="[options] NAME",
             arity=ONE,
             formats=True,
             mixes_flags=True,
             flags=(_MOUNT,),
+        ),
+        Command(
+            "tune",
+            tune,
+            "Changes how the server treats the reports of a machine's hosts. For a host that is often off:\n\n"
+            "    $ caveau machine tune laptop -notify=false",
+            summary="Turn a machine's notifications on or off",
+            usage="[options] NAME",
+            arity=ONE,
+            mixes_flags=True,
+            flags=(
+                Flag("clear-reports", "bool", "Delete the reports of its hosts. Those that still run report again."),
+                _MOUNT,
+                Flag("notify", "bool", "Send a notification if a change has not arrived after an hour."),
+            ),
         ),
     ),
 )

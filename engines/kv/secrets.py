@@ -189,6 +189,13 @@ class SecretStore(KvBackend):
         raw = await get_intact(storage, metadata_key(name))
         return {} if raw is None else decode_custom_metadata(raw)  # a version 1 secret has none
 
+    async def version_times(self, storage: ReadView, name: str) -> Mapping[int, str]:
+        secret = await self.load_secret(storage, name) or Secret()
+        latest = secret.get_version(secret.current_version)
+        if latest is None or not is_readable(latest, self.clock.time()):
+            return {}
+        return {int(number): unpack_version(version)[0] for number, version in secret.versions.items()}
+
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in the latest version of a secret, using the cache."""
         storage = IntactView(storage)

@@ -88,6 +88,13 @@ class KvBackend(Engine):
         """Return the custom metadata of a secret, which is not confidential."""
         return {}
 
+    async def version_times(self, storage: ReadView, name: str) -> Mapping[int, str] | None:
+        """Return when each version of a secret was created, in RFC 3339 format, or None if the engine has no versions.
+
+        The result is empty if the secret is missing, or its latest version is deleted.
+        """
+        return None
+
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the usernames and addresses in a secret's data for searching, as lines such as ``username=ann``."""
         return ""

@@ -1,6 +1,6 @@
 """``identity/machine``: a machine is an AppRole, the entity of its logins, and that entity's grants.
 
-Nothing else is stored, so every AppRole is a machine. Each change is a subrequest.
+Every AppRole is therefore a machine. Each change is a subrequest.
 """
 
 from __future__ import annotations
@@ -8,14 +8,16 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import field, replace
 from typing import Annotated, Any, Final, NamedTuple
 
-from ...framework import Field, NoParams, Params, Response, read, update
+from ...framework import Field, Params, Response, read, update
 from ...framework.accounts import JOIN_CODE_METADATA_KEY
 from ...framework.clock import rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
+from ...framework.toolkit.intact_reads import IntactView
+from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import LOWER_NAME, SECONDS
 from ...storage.store import Store
 from ..access.requests.privileged import root_view, transactional
@@ -28,6 +30,7 @@ from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
 from .credentials import CredentialRevoker, Event
 from .join_codes import ServerCa, encode_join_code
+from .machine_reports import MachineReport, MachineReports
 from .offboarding import readable_secrets
 from .records import Entity
 from .sessions import REVOKE_PATH, Scope, Sessions
@@ -63,6 +66,15 @@ class NewCodeParams(CodeParams):
     revoke: Annotated[bool, Field("Revoke the machine's earlier secret IDs, join codes and sessions.")] = False
 
 
+class ListParams(Params):
+    secret: Annotated[str, Field("List only the machines that have reported this secret, such as secret/app.")] = ""
+
+
+class TuneParams(MachineParams):
+    notify: Annotated[bool, Field("List a change that has not arrived after an hour as a problem.")] = True
+    clear_reports: Annotated[bool, Field("Delete the reports of its hosts. Those that still run report again.")] = False
+
+
 class _Machine(NamedTuple):
     """``role`` is the response to a read of the AppRole. Other tools create no ``entity`` before the first login."""
 
@@ -76,6 +88,11 @@ class _Machine(NamedTuple):
     def role_path(self) -> str:
         return f"{self.mount.point}role/{self.name}"
 
+    @property
+    def alias_id(self) -> str:
+        """Raises NotFound if there is no entity."""
+        return existing(existing(self.entity).alias_on(self.mount.entry.accessor, self.role_id)).id
+
 
 class MachineRoutes(RouteGroup):
     store: Store
@@ -84,6 +101,7 @@ class MachineRoutes(RouteGroup):
     sessions: Sessions
     revoker: CredentialRevoker
     wrapping: Wrapping
+    machine_reports: MachineReports
     public_url: Callable[[], str]
     api_addr: Callable[[], str]
     server_ca: Callable[[], Awaitable[ServerCa]]
@@ -126,17 +144,26 @@ class MachineRoutes(RouteGroup):
         return Response(await self._issue_code(req, machine, p) | {"entity_id": entity_id}, warnings=warnings)
 
     @read("machine", node="active")
-    async def list_machines(self, req: CoreRequest, p: NoParams) -> Response:
+    async def list_machines(self, req: CoreRequest, p: ListParams) -> Response:
         """Show all machines whose AppRoles the caller may list and read."""
         machines, warnings, yielder = list[dict[str, Any]](), dict[str, None](), CooperativeYield()
+        candidates = await self.machine_reports.names_using(p.secret) if p.secret else None
         for mount in self._mounts():
             for name in await _visible_role_names(req, mount, warnings):
+                if candidates is not None and name not in candidates:
+                    continue
                 if len(machines) == _MAX_LISTED_MACHINES:
                     warnings[f"Only the first {_MAX_LISTED_MACHINES} machines are listed."] = None
                     break
                 with suppress(NotFound):  # it was removed in the meantime
                     machines.append(await self._describe(req, await self._find(req, mount, name)))
                 await yielder.maybe_yield()
+        if p.secret:  # Only the reports that the caller may see count.
+            machines = [
+                machine
+                for machine in machines
+                if any(p.secret in project["secrets"] for host in machine["hosts"] for project in host["projects"])
+            ]
         return Response({"machines": machines}, warnings=list(warnings))
 
     @read("machine/{name}", node="active")
@@ -145,8 +172,29 @@ class MachineRoutes(RouteGroup):
 
         incomplete is true if the caller may not read its entity or grants. last_login is accurate to a minute. For a
         secret ID that is not from a join code, a login is known only as long as its token exists.
+
+        hosts has the reports of caveau sync, unless the caller may not read the grants. Each status is current, behind
+        or failing, or unknown if a secret has no versions or the caller may not read it. last_seen is null until the
+        host has reported to the current active node.
         """
         return await self._describe(req, await self._find(req, self._mount(p.mount), p.name))
+
+    @update("machine/{name}/tune")
+    async def tune_machine(self, req: CoreRequest, p: TuneParams) -> None:
+        """Turn a machine's notifications on or off, or delete its reports.
+
+        The caller must also be allowed to read and update its AppRole.
+        """
+        machine = await self._find(req, self._mount(p.mount), p.name)
+        await Subrequests(req).send("update", machine.role_path, handler=noop_handler)
+        if machine.entity is None:
+            raise InvalidRequest("this machine has no reports, because it has never logged in")
+        view, stored = self.identity.view(req), self.machine_reports.stored
+        report = await stored.get(IntactView(view), machine.alias_id) or MachineReport(machine.name)
+        notify = p.notify if "notify" in p.given else report.notify
+        stored.put(
+            view, machine.alias_id, replace(report, notify=notify, hosts={} if p.clear_reports else report.hosts)
+        )
 
     @update("machine/{name}/join-code", revokes=True)
     async def create_join_code(self, req: CoreRequest, p: NewCodeParams) -> Response:
@@ -194,8 +242,7 @@ class MachineRoutes(RouteGroup):
                 "The role had no entity, which is normal if it never logged in. If it did, its tokens were not "
                 f"revoked, and the secrets that it could read are not listed. Its policies were: {policies}."
             ])  # fmt: skip
-        alias = existing(entity.alias_on(machine.mount.entry.accessor, machine.role_id))
-        await subrequests.send("delete", f"identity/entity-alias/id/{alias.id}")
+        await subrequests.send("delete", f"identity/entity-alias/id/{machine.alias_id}")
         # The secrets are listed outside this transaction, where the role and the alias still exist.
         if len(entity.aliases) == 1:
             offboarded = await subrequests.send("update", f"identity/entity/id/{entity.id}/offboard")
@@ -233,6 +280,7 @@ class MachineRoutes(RouteGroup):
         data: dict[str, Any] = {
             "disabled": False, "entity_id": "", "entity_name": "", "grants": {}, "groups": [], "incomplete": False,
             "last_login": await self._last_login(req, machine), "mount": machine.mount.entry.path, "name": machine.name,
+            "hosts": [], "notify": True, "status": "",
         }  # fmt: skip
         if (entity := machine.entity) is not None:
             try:
@@ -240,6 +288,7 @@ class MachineRoutes(RouteGroup):
                 data |= {"disabled": entity.disabled, "entity_id": entity.id, "entity_name": entity.name}
                 policies.update(entity.policies)
                 data |= (await subrequests.send("read", f"sys/grants/entity/id/{entity.id}")).data
+                data |= await self.machine_reports.describe(machine.alias_id, subrequests.may)
                 for id_ in stored["group_ids"] or ():
                     data["groups"].append((await subrequests.send("read", f"identity/group/id/{id_}")).data["name"])
             except PermissionDenied:

@@ -17,6 +17,7 @@
     identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
     identity/former-login...                       see former_logins.py
     identity/generation/...                        see generations.py
+    identity/machine-report/<alias id>             see machine_reports.py
     identity/passkey...                            passkeys, see passkey_records.py
     identity/mfa/...                               login MFA, see mfa_records.py
 

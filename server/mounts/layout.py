@@ -48,6 +48,7 @@ AMBIGUOUS_POLICIES = "core/ambiguous-policies/"
 TOKEN_SALT_KEY = f"namespaces/{ROOT_NAMESPACE_ID}/sys/token/salt"
 CLUSTER_KEY = "core/cluster"
 NAMESPACES = "core/namespaces/"
+MACHINE_REPORTS = "identity/machine-report/"  # below the prefix of each namespace
 NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""
 REPAIR_LOCK = "repair"

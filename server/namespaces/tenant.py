@@ -50,6 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from ..identity.credentials import CredentialRevoker
+    from ..identity.machine_reports import MachineReports
     from ..identity.mfa.changes import Enrollments
     from ..identity.mfa.login import LoginMfa
     from ..identity.mfa.status import TwoFactor
@@ -278,6 +279,12 @@ class Tenant:
             self.namespace, self.store, self.identity, self.sessions, self.session_revocations,
             partial(self.hooks.webhooks_owned_by, self.namespace), partial(self.hooks.disable_webhooks, self.namespace),
         )  # fmt: skip
+
+    @cached_property
+    def machine_reports(self) -> MachineReports:
+        from ..identity.machine_reports import MachineReports
+
+        return MachineReports(self.namespace, self.store, self.router, self.identity)
 
     @cached_property
     def two_factor(self) -> TwoFactor:

@@ -36,6 +36,7 @@ from ..telemetry.tracing import Tracing, tracing
 from . import parts
 from .banner import banner
 from .frontend import Frontend
+from .machine_watcher import watch_machines
 from .os_integration import (
     extending_start_timeout,
     pid_file,
@@ -254,6 +255,7 @@ class _Process:
         tasks.essential(self.tasks.spawn(roll_metrics_periodically(core)))
         self.tasks.spawn(core.problem_reports.refresh_periodically())
         self.tasks.spawn(core.lost_writes.remind())
+        self.tasks.spawn(watch_machines(core))
         if self.usage_period:
             self.tasks.spawn(usage.watch(core.metrics, lambda: core.namespaces, self.usage_period))
         if isinstance(self.physical, LockedStore):

@@ -61,6 +61,7 @@ EXEMPT = {
         r"update sys/(auth/{path}(/tune)?|mounts/{path})",
     ),
     "Creates a token without an entity, which the rules do not tie to a user.": (r"update auth/token/create-orphan",),
+    "Changes only the reports of machines, which give no access.": (r"update identity/machine(-report|/{name}/tune)",),
     "Removes only data that no request can use.": (r"delete sys/deletions/{id}",),
     "Needs another service: a directory or a push provider.": (
         r".* identity/group-alias.*",
