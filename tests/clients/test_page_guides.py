@@ -5,6 +5,7 @@ from __future__ import annotations
 import getpass
 import json
 import os
+import re
 import shlex
 import shutil
 import ssl
@@ -117,11 +118,11 @@ def test_a_machine_is_added_joined_and_removed(page, accessible, client, shell, 
         page.click("Continue")
         page.fill("Name", "nas")
         page.click("Add machine")
-        page.wait_for_text("Start command")
+        page.wait_for_text("Project command")
         accessible()
         assert fits_the_screen(page)
     join(page, tmp_path, shell)
-    assert f"-secret=secret/{AWKWARD_NAME}/db" in shlex.split(copy(page, "Start command"))
+    assert shlex.split(copy(page, "Project command")) == ["caveau", "sync", "add", f"secret/{AWKWARD_NAME}/db"]
     machine = log_in_as_machine(tmp_path, "nas")
     assert "read" in machine.sys.get_capabilities("secret/data/reports/x")["capabilities"]
     with pytest.raises(Forbidden):
@@ -143,7 +144,7 @@ def test_a_machine_is_added_joined_and_removed(page, accessible, client, shell, 
     page.wait_for_text("Log out all sessions")
     assert "Lost phone" not in page.text
     page.click("nas")
-    page.wait_for_text("Start command")
+    page.wait_for_text("Project command")
     page.click("Remove")
     page.wait_for_text("This deletes its AppRole")
     page.run("document.querySelector('dialog form').requestSubmit()")
@@ -152,6 +153,40 @@ def test_a_machine_is_added_joined_and_removed(page, accessible, client, shell, 
     page.click("Done")
     assert client.read("auth/approle/role/nas") is None
     assert not machine.is_authenticated()
+
+
+def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, client, page_server, shell, tmp_path):
+    fields = {f"FIELD_{number}": "x" for number in range(99)}
+    store_secret(client, "immich", DB_PASSWORD="old", **fields)
+    owner = shell | {"VAULT_ADDR": page_server.address, "VAULT_TOKEN": page_server.token}
+    run("caveau machine add pi -read=secret/immich -field=join_code | caveau machine join", tmp_path, owner)
+    machine = log_in_as_machine(tmp_path, "pi")
+    machine.write("identity/machine-report", host="root@pi", projects={"/srv/app": {"secrets": {"secret/immich": 1}}})
+    page.run("location.hash = '#/secrets/secret/immich'")
+    page.wait_for_text("current")
+    page.fill("Filter keys", "pass")
+    page.wait_for_text("Showing 1 of 100.")
+    assert "FIELD_" not in page.text
+    accessible()
+    page.click("Edit")
+    page.wait_for_text("Review changes")
+    page.fill("Filter keys", "pass")
+    page.wait_for_text("Showing 1 of 100.")
+    page.fill("Value", "new")
+    page.click("Save")
+    page.wait_for_text("version 1 (the latest is 2)")
+    assert client.read("secret/data/immich")["data"]["data"] == fields | {"DB_PASSWORD": "new"}
+    page.click("pi")
+    page.click("Turn notifications off")
+    page.wait_for_text("Turn notifications on")
+    accessible()
+    shown = run("caveau machine show pi", tmp_path, owner)
+    assert re.search(r"Notifications +off.*/srv/app +behind +secret/immich v1 \(the latest is v2\)", shown, re.DOTALL)
+    run("caveau machine tune pi -notify=true", tmp_path, owner)
+    assert client.read("identity/machine/pi")["data"]["notify"]
+    page.click("Machines")
+    page.wait_for_text("root@pi last seen")
+    assert "behind" in page.text
 
 
 def test_an_existing_approle_is_listed_and_not_overwritten(page, accessible, client):

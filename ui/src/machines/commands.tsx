@@ -36,8 +36,8 @@ export function JoinCommands({ code }: { code: JoinCode }): JSX.Element {
   );
 }
 
-/** Shows the command that starts a Compose project with one of the secrets that the grants allow reading. */
-export function RunCommand({ name, grants }: { name: string; grants: GrantsByPath }): JSX.Element | null {
+/** Shows the commands that give a project or a job one of the secrets that the grants allow reading. */
+export function SyncCommands({ grants }: { grants: GrantsByPath }): JSX.Element | null {
   const [selected, setSelected] = useState("");
   const secrets = useQuery(() => listReadableSecrets(grants).catch((): string[] => []), [grants]).value;
   if (!secrets) return null;
@@ -52,14 +52,16 @@ export function RunCommand({ name, grants }: { name: string; grants: GrantsByPat
           onValueChange={setSelected}
         />
       ) : null}
-      <Snippet
-        label="Start command"
-        text={`caveau run -machine=${quoteShell(name)} -secret=${quoteShell(path)} -- docker compose up -d`}
-      >
+      <Snippet label="Project command" text={`caveau sync add ${quoteShell(path)}`}>
         {secrets.length ? null : "Replace PATH with the path of a secret. "}
-        Run this command in the directory of your Compose project. Each field of the secret becomes a variable, such as{" "}
-        <code>{"${DB_PASSWORD}"}</code>. For <code>env_file</code>, add <code>-env-file=.env</code>. For systemd, add{" "}
-        <code>-print-unit</code>.
+        Run this command once in the directory of your Compose project. It writes the secret's fields to{" "}
+        <code>.env</code>, unencrypted. Then use Compose as always.
+      </Snippet>
+      <Snippet label="Install command" text="caveau sync install">
+        Run this command once on the host, to keep the files of all projects current.
+      </Snippet>
+      <Snippet label="Job command" text={`caveau exec -secret=${quoteShell(path)} -- COMMAND`}>
+        For a job such as a backup, this command passes the fields as environment variables instead.
       </Snippet>
     </>
   );

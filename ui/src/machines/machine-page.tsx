@@ -17,8 +17,17 @@ import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
-import { JoinCommands, RunCommand } from "./commands";
-import { createJoinCode, fetchMachine, type JoinCode, type Machine, machinePath, MACHINES_ROUTE } from "./machines-api";
+import { JoinCommands, SyncCommands } from "./commands";
+import { HostCard } from "./deliveries";
+import {
+  createJoinCode,
+  fetchMachine,
+  type JoinCode,
+  type Machine,
+  machinePath,
+  MACHINES_ROUTE,
+  setNotifications,
+} from "./machines-api";
 import { RemoveMachineButton } from "./remove-machine";
 
 /** Shows a machine's access and commands. `path` is its auth method and its name, such as approle/nas. */
@@ -26,8 +35,9 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
   const nameStart = path.lastIndexOf("/") + 1;
   const [mount, name] = [path.slice(0, nameStart), path.slice(nameStart)];
   const [codePath, removePath] = [`${machinePath(name)}/join-code`, `${machinePath(name)}/remove`];
+  const tunePath = `${machinePath(name)}/tune`;
   const query = useQuery(
-    () => Promise.all([fetchMachine({ mount, name }), fetchCapabilities(codePath, removePath)]),
+    () => Promise.all([fetchMachine({ mount, name }), fetchCapabilities(codePath, removePath, tunePath)]),
     [],
   );
   return (
@@ -53,6 +63,23 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
               ]}
             />
             {machine.incomplete ? <p>It may have more access, which you do not have permission to see.</p> : null}
+            {machine.hosts.map((host) => (
+              <HostCard key={host.name} host={host} />
+            ))}
+            {machine.hosts.length && may(tunePath, "update") ? (
+              <Card title="Notifications">
+                <Form
+                  submitLabel={machine.notify ? "Turn notifications off" : "Turn notifications on"}
+                  action={() => setNotifications(machine, !machine.notify).then(query.reload)}
+                >
+                  <p>
+                    {machine.notify
+                      ? "A change that has not arrived after an hour is reported as a problem."
+                      : "A change that does not arrive is not reported as a problem."}
+                  </p>
+                </Form>
+              </Card>
+            ) : null}
             {machine.entity_id ? (
               <GrantsCard
                 path={`identity/entity/id/${machine.entity_id}`}
@@ -60,8 +87,8 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
                 onChanged={query.reload}
               />
             ) : null}
-            <Card title="Start a service">
-              <RunCommand name={machine.name} grants={machine.grants} />
+            <Card title="Add a project">
+              <SyncCommands grants={machine.grants} />
             </Card>
             <div class="buttons">
               {machine.entity_id ? (

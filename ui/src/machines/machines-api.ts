@@ -15,6 +15,21 @@ export interface MachineName {
   mount: string;
 }
 
+export type Status = "current" | "unknown" | "behind" | "failing";
+
+export interface Delivery {
+  status: Status;
+  version: number | null;
+  latest_version: number | null;
+}
+
+/** The report of `caveau sync` from one user on one host. */
+export interface Host {
+  name: string;
+  last_seen: string | null;
+  projects: { name: string; status: Status; failure: string; secrets: Record<string, Delivery> }[];
+}
+
 export interface Machine extends MachineName {
   /** Empty if another tool has created the role, and it has not logged in yet. */
   entity_id: string;
@@ -25,6 +40,10 @@ export interface Machine extends MachineName {
   /** Whether the user may not see all of its access. */
   incomplete: boolean;
   last_login: string | null;
+  hosts: Host[];
+  notify: boolean;
+  /** Empty if no host has reported. */
+  status: Status | "";
 }
 
 export interface JoinCode extends MachineName {
@@ -38,9 +57,16 @@ export const machinePath = (name: string): string => `${MACHINES_PATH}/${encodeP
 
 export const machineHref = ({ mount, name }: MachineName): string => routeHref(MACHINES_ROUTE, mount + name);
 
-export async function listMachines(): Promise<{ machines: Machine[]; warnings: string[] }> {
-  const { data, warnings } = await apiRequest<{ machines: Machine[] }>("GET", MACHINES_PATH);
-  return { machines: data.machines, warnings };
+/** During an upgrade, the active node may be too old to have reports. */
+const NO_REPORTS: Partial<Machine> = { hosts: [] };
+
+/** With `secret`, list only the machines that have reported it. */
+export async function listMachines(secret = ""): Promise<{ machines: Machine[]; warnings: string[] }> {
+  const { data, warnings } = await apiRequest<{ machines: Machine[] }>(
+    "GET",
+    secret ? `${MACHINES_PATH}?${new URLSearchParams({ secret })}` : MACHINES_PATH,
+  );
+  return { machines: data.machines.map((machine) => ({ ...NO_REPORTS, ...machine })), warnings };
 }
 
 /** Return the visible machines by entity ID, for those of `entities` that log in only with an AppRole. */
@@ -50,8 +76,13 @@ export async function machinesOf(entities: Entity[]): Promise<Map<string, Machin
   return new Map(machines.filter(({ entity_id: id }) => ids.has(id)).map((machine) => [machine.entity_id, machine]));
 }
 
-export const fetchMachine = ({ mount, name }: MachineName): Promise<Machine> =>
-  get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`);
+export const fetchMachine = async ({ mount, name }: MachineName): Promise<Machine> => ({
+  ...NO_REPORTS,
+  ...(await get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`)),
+});
+
+export const setNotifications = ({ mount, name }: MachineName, notify: boolean): Promise<unknown> =>
+  post(`${machinePath(name)}/tune`, { mount, notify });
 
 /** Create a machine in one transaction. The AppRole auth method is enabled if necessary. */
 export async function addMachine(

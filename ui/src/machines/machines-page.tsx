@@ -12,6 +12,7 @@ import { WarningList } from "../components/warning-list";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
+import { LastSeen, StatusBadge } from "./deliveries";
 import { listMachines, type Machine, machineHref, MACHINES_PATH } from "./machines-api";
 import "./machines.css";
 
@@ -56,9 +57,16 @@ export function MachinesPage(): JSX.Element {
                         {describeAccess(machine)}
                         <br />
                         Last login: {machine.last_login ? <RelativeTime time={machine.last_login} /> : "none recorded"}
+                        {machine.hosts.map((host) => (
+                          <span key={host.name}>
+                            <br />
+                            {verbatim(host.name)} last seen: <LastSeen host={host} />
+                          </span>
+                        ))}
                       </>
                     }
                   >
+                    {machine.status ? <StatusBadge status={machine.status} /> : null}
                     {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
                   </ListItem>
                 ))}

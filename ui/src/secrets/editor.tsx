@@ -22,6 +22,7 @@ import {
   rowsToData,
   SUGGESTED_ROWS,
 } from "./editor-rows";
+import { useKeyFilter } from "./key-filter";
 import type { KvMount } from "./kv";
 import { PasswordGeneratorDialog } from "./password-generator";
 import { type StoredSecret, writeSecret, writeSecretWithoutReading } from "./secrets-api";
@@ -53,6 +54,9 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
   const [importing, setImporting] = useState(false);
   const [saved, setSaved] = useState(false);
   useUnsavedChangesWarning(!saved && (rows !== initialRows || json !== null));
+  const [filterField, isShown] = useKeyFilter(Object.keys(before));
+  // A row that the user has changed stays visible, even while its key is being typed.
+  const isRowShown = (row: EditorRow): boolean => isShown(row.key) || !initialRows.includes(row);
   const updateRow = (index: number, patch: Partial<EditorRow>): void =>
     setRows((previous) => {
       const updated = previous.map((row, position) => (position === index ? { ...row, ...patch } : row));
@@ -105,6 +109,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
         </>
       ) : null}
       <div hidden={Boolean(preview)}>
+        {json === null ? filterField : null}
         <Form
           action={() => save(currentData())}
           submitLabel="Save"
@@ -128,20 +133,23 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
           ]}
         >
           {json === null ? (
-            rows.map((row, index) => (
-              <EditorRowFields
-                key={index}
-                row={row}
-                position={index + 1}
-                autofocus={!secret.data && index === 0}
-                visible={visible}
-                onChange={(patch) => updateRow(index, patch)}
-                onRemove={() =>
-                  setRows(rows.length > 1 ? rows.filter((_, position) => position !== index) : [EMPTY_ROW])
-                }
-                onGenerate={() => setGeneratorRowIndex(index)}
-              />
-            ))
+            rows.map(
+              (row, index) =>
+                isRowShown(row) && (
+                  <EditorRowFields
+                    key={index}
+                    row={row}
+                    position={index + 1}
+                    autofocus={!secret.data && index === 0}
+                    visible={visible}
+                    onChange={(patch) => updateRow(index, patch)}
+                    onRemove={() =>
+                      setRows(rows.length > 1 ? rows.filter((_, position) => position !== index) : [EMPTY_ROW])
+                    }
+                    onGenerate={() => setGeneratorRowIndex(index)}
+                  />
+                ),
+            )
           ) : (
             <Field label="JSON" multiline size={14} value={json} onValueChange={setJson} />
           )}

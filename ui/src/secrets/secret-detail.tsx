@@ -9,6 +9,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { formatTimeAgo } from "../format";
 import { GrantAccessButton } from "../identity/grant-access";
+import { SecretDeliveries } from "../machines/deliveries";
 import { focusContent, navigate, routeHref } from "../router";
 import { verbatim } from "../translation";
 import { EditMetadataButton } from "./custom-metadata";
@@ -181,6 +182,7 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
               {showVersions || needsVersions ? (
                 <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
               ) : null}
+              <SecretDeliveries path={kv.path + name} version={secret.data ? secret.latestVersion : 0} />
               {secret.latestVersion ? <SecretReaders path={kv.apiPath("data", name)} /> : null}
               <div class="buttons">
                 <DeleteSecretButton kv={kv} name={name} secret={secret} onChanged={refresh} onDeleted={backToFolder} />

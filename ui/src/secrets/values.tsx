@@ -8,6 +8,7 @@ import { RelativeTime } from "../components/relative-time";
 import { verbatim } from "../translation";
 import { EXPIRES_KEY } from "./custom-metadata";
 import { formatValue } from "./diff";
+import { useKeyFilter } from "./key-filter";
 import { OneTimeCode } from "./one-time-code";
 import type { StoredSecret } from "./secrets-api";
 import { isHttpUrl, isNonSensitive, isTotp, sortedEntries } from "./value-kinds";
@@ -24,6 +25,7 @@ interface Props {
 export function SecretValues({ data, notes, showJson, onRotate }: Props): JSX.Element {
   const [showAll, setShowAll] = useState(false);
   const values = sortedEntries(data);
+  const [filterField, isShown] = useKeyFilter(Object.keys(data));
   const text = JSON.stringify(data, null, 2);
   const renderValue = (name: string, value: string): JSX.Element => {
     const label = verbatim(name);
@@ -62,41 +64,46 @@ export function SecretValues({ data, notes, showJson, onRotate }: Props): JSX.El
     );
   };
   return (
-    <section class="card values" aria-label="Values">
-      {showJson ? (
-        <pre tabIndex={0}>{text}</pre>
-      ) : (
-        <dl>
-          {values.map(([name, value]) => (
-            <div key={name}>
-              <dt>{verbatim(name)}</dt>
-              <dd>{renderValue(name, formatValue(value))}</dd>
-            </div>
-          ))}
-          {Object.entries(notes).map(([name, value]) => (
-            <div key={`note ${name}`}>
-              <dt>{verbatim(name)}</dt>
-              <dd>
-                {verbatim(value)}
-                {name === EXPIRES_KEY ? <RelativeTime time={value} warn /> : null}
-              </dd>
-            </div>
-          ))}
-        </dl>
-      )}
-      {values.length ? null : <p class="quiet">This secret has no values.</p>}
-      <footer class="buttons">
+    <>
+      {showJson ? null : filterField}
+      <section class="card values" aria-label="Values">
         {showJson ? (
-          <Button label="Copy JSON" icon={Copy} kind="bare" onClick={() => void copyToClipboard(text, "the JSON")} />
+          <pre tabIndex={0}>{text}</pre>
         ) : (
-          <Button
-            label={showAll ? "Hide all" : "Show all"}
-            icon={showAll ? EyeOff : Eye}
-            kind="bare"
-            onClick={() => setShowAll(!showAll)}
-          />
+          <dl>
+            {values
+              .filter(([name]) => isShown(name))
+              .map(([name, value]) => (
+                <div key={name}>
+                  <dt>{verbatim(name)}</dt>
+                  <dd>{renderValue(name, formatValue(value))}</dd>
+                </div>
+              ))}
+            {Object.entries(notes).map(([name, value]) => (
+              <div key={`note ${name}`}>
+                <dt>{verbatim(name)}</dt>
+                <dd>
+                  {verbatim(value)}
+                  {name === EXPIRES_KEY ? <RelativeTime time={value} warn /> : null}
+                </dd>
+              </div>
+            ))}
+          </dl>
         )}
-      </footer>
-    </section>
+        {values.length ? null : <p class="quiet">This secret has no values.</p>}
+        <footer class="buttons">
+          {showJson ? (
+            <Button label="Copy JSON" icon={Copy} kind="bare" onClick={() => void copyToClipboard(text, "the JSON")} />
+          ) : (
+            <Button
+              label={showAll ? "Hide all" : "Show all"}
+              icon={showAll ? EyeOff : Eye}
+              kind="bare"
+              onClick={() => setShowAll(!showAll)}
+            />
+          )}
+        </footer>
+      </section>
+    </>
   );
 }

@@ -7,7 +7,7 @@ import { QueryResult } from "../../components/query-result";
 import { Steps } from "../../components/steps";
 import { useQuery } from "../../components/use-query";
 import type { GrantsByPath } from "../../identity/grants-api";
-import { JoinCommands, RunCommand } from "../../machines/commands";
+import { JoinCommands, SyncCommands } from "../../machines/commands";
 import { machineHref } from "../../machines/machines-api";
 import { listKvMounts, toKvMount } from "../../secrets/kv";
 import { verbatim } from "../../translation";
@@ -46,7 +46,7 @@ export function MachineGuide(): JSX.Element {
               <Card title="Connect the machine">
                 <p role="status">The machine {verbatim(role.name)} is ready.</p>
                 <JoinCommands code={role.code} />
-                <RunCommand name={role.name} grants={grants} />
+                <SyncCommands grants={grants} />
                 <DoneButton href={machineHref(role.code)} />
               </Card>
             ) : (

@@ -1,0 +1,87 @@
+// What `caveau sync` has delivered, by machine and by secret.
+
+import { RefreshCw } from "lucide-preact";
+import type { JSX } from "preact";
+import { fetchCapabilities } from "../capabilities";
+import { Badge } from "../components/badge";
+import { Button } from "../components/button";
+import { Card } from "../components/card";
+import { ErrorMessage } from "../components/error-message";
+import { RelativeTime } from "../components/relative-time";
+import { Table } from "../components/table";
+import { useQuery } from "../components/use-query";
+import { routeHref } from "../router";
+import { verbatim } from "../translation";
+import { type Delivery, type Host, listMachines, machineHref, MACHINES_PATH, type Status } from "./machines-api";
+
+const BADGE_KINDS = { current: "good", behind: "soon", failing: "bad" } as const;
+
+export function StatusBadge({ status }: { status: Status }): JSX.Element {
+  return status === "unknown" ? <Badge>unknown</Badge> : <Badge kind={BADGE_KINDS[status]}>{status}</Badge>;
+}
+
+export function LastSeen({ host }: { host: Host }): JSX.Element {
+  return host.last_seen ? <RelativeTime time={host.last_seen} /> : <>not since the server started</>;
+}
+
+function describeVersion({ version, latest_version: latest, status }: Delivery): string {
+  const note = status !== "behind" ? "" : latest ? ` (the latest is ${latest})` : " (the secret is deleted)";
+  return (version ? `version ${version}` : "") + note;
+}
+
+export function HostCard({ host }: { host: Host }): JSX.Element {
+  return (
+    <Card title={`Projects on ${verbatim(host.name)}`}>
+      <p>
+        Last seen: <LastSeen host={host} />
+      </p>
+      <Table
+        headers={["Project", "Status", "Secrets"]}
+        emptyText="This host has no projects."
+        rows={host.projects.map(({ name, status, failure, secrets }) => [
+          verbatim(name),
+          <>
+            <StatusBadge status={status} /> {failure}
+          </>,
+          Object.entries(secrets).map(([path, delivery]) => (
+            <div key={path}>
+              <a href={routeHref("secrets", path)}>{verbatim(path)}</a> {describeVersion(delivery)}
+            </div>
+          )),
+        ])}
+      />
+    </Card>
+  );
+}
+
+/** Lists the projects that use a secret, if there are any. A change of `version` reloads the list. */
+export function SecretDeliveries({ path, version }: { path: string; version: number }): JSX.Element | null {
+  const query = useQuery(async () => {
+    const may = await fetchCapabilities(MACHINES_PATH);
+    return may(MACHINES_PATH, "read") ? (await listMachines(path)).machines : [];
+  }, [path, version]);
+  const rows = (query.value ?? []).flatMap((machine) =>
+    machine.hosts.flatMap((host) =>
+      host.projects.flatMap(({ name, failure, secrets: { [path]: delivery } }) =>
+        delivery ? [{ machine, host, name, failure, delivery }] : [],
+      ),
+    ),
+  );
+  return rows.length ? (
+    <Card title="Used by" actions={<Button label="Refresh" icon={RefreshCw} kind="bare" onClick={query.reload} />}>
+      <ErrorMessage error={query.error} />
+      <Table
+        headers={["Machine", "Project", "Status", "Last seen"]}
+        emptyText=""
+        rows={rows.map(({ machine, host, name, failure, delivery }) => [
+          <a href={machineHref(machine)}>{verbatim(machine.name)}</a>,
+          verbatim(machine.hosts.length > 1 ? `${host.name}:${name}` : name),
+          <>
+            <StatusBadge status={failure ? "failing" : delivery.status} /> {failure || describeVersion(delivery)}
+          </>,
+          <LastSeen host={host} />,
+        ])}
+      />
+    </Card>
+  ) : null;
+}
