@@ -1,4 +1,4 @@
-"""Reads and writes ``.env`` files with the quoting rules of Docker Compose.
+"""Reads and writes ``.env`` files with the quoting rules of Docker Compose, or in the raw form without quotes.
 
 A file that `parse` accepts has the same values in Compose, except that Compose cannot read CR line endings.
 
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from typing import NamedTuple
 
 _MAX_EXPANDED_CHARACTERS = 1 << 20  # References to references can grow exponentially.
 _MAX_PROBLEMS = 20
@@ -45,7 +46,10 @@ _COMMAND_NAME = re.compile(r"PROMPT_COMMAND|BASH_(ALIASES|CMDS)|(chpwd|periodic|
 # Any expansion but that of a plain variable. A prompt decodes its backslash escapes first.
 _SUBSTITUTION = re.compile(r"\$(?![A-Za-z0-9_ ]|\{[A-Za-z0-9_]+\}|\Z)|`|\\[0-7]")
 
-_SAFE_UNQUOTED = re.compile(r"[A-Za-z0-9_./:@%+,=-]*")
+# Podman keeps quotes, so they are used only where needed. In an assignment, a shell expands no wildcards, and a tilde
+# only at the start or after a separator. After "export", it does expand braces.
+_NEEDS_QUOTES = re.compile(r"""[\s\x00-\x1f\x7f-\x9f\ufeff"$&'();<>\\`{|}]|^#|(^|[:=])~""")
+_RAW_LINE = re.compile(r"^[ \t]*([^#\s].*?)\r?$", re.MULTILINE)
 _UNSAFE_IN_SINGLE_QUOTES = re.compile(r"['\\\x00-\x1f\x7f-\x9f]")
 # A backtick means nothing to Compose, but would run a command if someone loaded the file into a shell.
 _UNSAFE_IN_DOUBLE_QUOTES = re.compile(r'["$`\\\x00-\x1f\x7f-\x9f]')
@@ -58,6 +62,16 @@ class DotenvError(ValueError):
 
 class UnresolvedError(DotenvError):
     """The only problem is that values refer to variables from outside the file, or use a form such as ``${A:-b}``."""
+
+
+class _Assignment(NamedTuple):
+    """``start`` is the position of the name, and ``end`` that of the end of the value."""
+
+    name: str
+    value: str | None
+    start: int
+    end: int
+    has_reference: bool = False
 
 
 def without_quoted_values(text: str) -> str:
@@ -80,6 +94,8 @@ def parse(
     variables = parser.parse()
     if parser.skipped_names:
         warn(f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}")
+    if expanded := [each.name for each in parser.assignments if each.has_reference and each.value is not None]:
+        warn(f"{', '.join(expanded)} will not follow later changes of the variables that the file refers to with $.")
     if parser.names_with_comment:
         warn(
             f"As in Docker Compose, # and the text after it are part of the value of "
@@ -94,10 +110,7 @@ def render(variables: Mapping[str, str], warn: Callable[[str], None] = lambda wa
 
     ``warn`` is called once if a shell would evaluate some variables, but they could run only a command from elsewhere.
     """
-    if invalid := [name for name in variables if not _NAME.fullmatch(name)]:
-        raise DotenvError(
-            f"variable names can contain only letters, digits and _ . - [ ], so rename {', '.join(map(repr, invalid))}"
-        )
+    _check_names(variables)
     evaluated = [name for name, value in variables.items() if _is_evaluated(name, value)]
     unsafe = [name for name, value in variables.items() if _runs_command(name, value)]
     # Shells have several names for some variables, so an evaluation is assumed to reach every line of the file.
@@ -110,6 +123,70 @@ def render(variables: Mapping[str, str], warn: Callable[[str], None] = lambda wa
             f"Shells evaluate {', '.join(evaluated)}, so do not load this file into one together with untrusted files."
         )
     return "".join(f"{name}={_quote(value)}\n" for name, value in variables.items())
+
+
+def parse_raw(text: str) -> dict[str, str]:
+    """Read a file as ``docker run`` and Podman do: a value is all of the line after ``=``. Raises DotenvError."""
+    return {each.name: each.value or "" for each in _raw_assignments(text.removeprefix("\ufeff"))}
+
+
+def render_raw(variables: Mapping[str, str]) -> str:
+    """Return a file for `parse_raw`, which a shell must never load. Raises DotenvError."""
+    _check_names(variables)
+    if broken := [name for name, value in variables.items() if re.search("[\n\r\0]", value)]:
+        raise DotenvError(f"the raw form cannot hold the line break or null byte in {', '.join(broken)}")
+    return "".join(f"{name}={value}\n" for name, value in variables.items())
+
+
+def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str:
+    """Return ``text`` with exactly these variables. Its comments, its order and its unchanged lines are kept.
+
+    A text that cannot be parsed is replaced as a whole. Raises DotenvError as `render` and `render_raw` do.
+    """
+    write = render_raw if raw else render
+    fresh, text = write(variables), text.removeprefix("\ufeff")
+    try:
+        assignments = _raw_assignments(text) if raw else _Parser(text, False).parse_assignments()
+        parts, position = [], 0
+        for name, value, start, end, has_reference in assignments:
+            line_end = text.find("\n", end) + 1 or len(text)
+            if name not in variables:
+                parts.append(text[position : text.rfind("\n", 0, start) + 1])
+                position = line_end
+            elif value != variables[name] or has_reference:
+                line, rest = write({name: variables[name]})[:-1], text[end:line_end]
+                if "#" in rest:  # Compose sees a comment only after a value and a space.
+                    line += ("" if variables[name] else "''") + ("" if rest.lstrip(" ") != rest else " ")
+                parts.append(text[position:start] + line)
+                position = end
+        kept, names = "".join(parts) + text[position:], {each.name for each in assignments}
+        added = write({name: value for name, value in variables.items() if name not in names})
+        updated = kept + ("\n" if kept and not kept.endswith("\n") else "") + added
+        return updated if (parse_raw if raw else parse)(updated) == variables else fresh
+    except DotenvError:
+        return fresh
+
+
+def quoted_names(variables: Mapping[str, str]) -> list[str]:
+    return [name for name, value in variables.items() if _quote(value) != value]
+
+
+def _raw_assignments(text: str) -> list[_Assignment]:
+    assignments = []
+    for line in _RAW_LINE.finditer(text):
+        name, sign, value = line[1].partition("=")
+        if not sign or not _NAME.fullmatch(name) or "\r" in value:
+            line_number = text.count("\n", 0, line.start()) + 1
+            raise DotenvError(f"line {line_number}: expected NAME=value.")
+        assignments.append(_Assignment(name, value, *line.span(1)))
+    return assignments
+
+
+def _check_names(variables: Mapping[str, str]) -> None:
+    if invalid := [name for name in variables if not _NAME.fullmatch(name)]:
+        raise DotenvError(
+            f"variable names can contain only letters, digits and _ . - [ ], so rename {', '.join(map(repr, invalid))}"
+        )
 
 
 def _runs_command(name: str, value: str) -> bool:
@@ -137,7 +214,7 @@ def _expands_in_index(line: str) -> bool:
 
 def _quote(value: str) -> str:
     """Quote a value in the simplest way that preserves it."""
-    if _SAFE_UNQUOTED.fullmatch(value):
+    if not _NEEDS_QUOTES.search(value):
         return value
     if not _UNSAFE_IN_SINGLE_QUOTES.search(value):
         return f"'{value}'"
@@ -162,7 +239,9 @@ class _Parser:
         self._text, self._position = text, 0
         self._variables: dict[str, str | None] = {}  # None for a skipped variable
         self._expanded_characters = 0
+        self._value_end, self._has_reference = 0, False  # of the current assignment
         self.names_with_comment: list[str] = []
+        self.assignments: list[_Assignment] = []
 
     @property
     def skipped_names(self) -> list[str]:
@@ -187,6 +266,10 @@ class _Parser:
             raise (UnresolvedError if only_unresolved else DotenvError)("\n".join(problems))
         return {name: value for name, value in self._variables.items() if value is not None}
 
+    def parse_assignments(self) -> list[_Assignment]:
+        self.parse()
+        return self.assignments
+
     def _read_rest_of_line(self) -> str:
         start, end = self._position, self._text.find("\n", self._position)
         self._position = len(self._text) if end < 0 else end
@@ -199,7 +282,7 @@ class _Parser:
             self._read_rest_of_line()
             raise DotenvError("expected NAME=value. A value with several lines must be in quotes.")
         name, space = assignment.groups()
-        self._position = assignment.end()
+        self._position, self._has_reference = assignment.end(), False
         quote = self._text[self._position : self._position + 1]
         try:
             value = (
@@ -211,9 +294,12 @@ class _Parser:
             value = None
         if self._variables.setdefault(name, value) != value:
             raise DotenvError(f"{name} already has a different value. Remove one of the two lines.")
+        self.assignments.append(_Assignment(name, value, assignment.start(1), self._value_end, self._has_reference))
 
     def _read_unquoted(self, name: str, *, follows_space: bool) -> str:
+        start = self._position
         value = self._read_rest_of_line().partition(" #")[0].rstrip(_SPACE)
+        self._value_end = start + len(value)
         # Compose starts a comment only at a space and a # that follow some text. In "A= # note" and after a tab, it
         # keeps the # as part of the value, although a shell and most people see a comment.
         if (follows_space and value.startswith("#")) or "\t#" in value:
@@ -227,7 +313,7 @@ class _Parser:
         if quoted is None:
             self._position = len(self._text)
             raise DotenvError("the closing quote is missing. A backslash before a quote escapes that quote.")
-        self._position = quoted.end()
+        self._position = self._value_end = quoted.end()
         if self._read_rest_of_line().lstrip(_SPACE)[:1] not in ("", "#"):
             raise DotenvError("text follows the closing quote. Write a quote inside the value with a backslash.")
         if quote == "'":
@@ -245,6 +331,7 @@ class _Parser:
                 "one with nothing, so check which value the service gets. For a literal $, put the value in single "
                 "quotes."
             )
+        self._has_reference = True
         self._expanded_characters += len(value)
         if self._expanded_characters > _MAX_EXPANDED_CHARACTERS:
             raise DotenvError("the references to other variables expand to too much text.")

@@ -25,14 +25,22 @@ def reject_other_formats(text: str, file: str, destination: str) -> None:
     text = without_quoted_values(text.replace("\r", "\n"))
     is_manifest = _API_VERSION.search(text) and _SECRET_KIND.search(text)
     if _CIPHERTEXT.search(text):
+        advice = "Decrypt it in a pipe:"
         if _DOTENV_CIPHERTEXT.search(text):
+            # SOPS takes quotes, $ and # literally, so the values depend on which program has parsed the file so far.
+            advice = (
+                'If the service gets its values from "sops exec-env", this makes them the only fields:\n\n'
+                f"    sops decrypt --input-type dotenv --output-type json {shlex.quote(file)} | "
+                f"caveau kv put {destination} -\n\n"
+                "If Compose reads the decrypted file, and so interprets its quotes, $ and #, use this instead:"
+            )
             options, command = "--input-type dotenv --output-type dotenv", "import"
         elif _WHOLE_FILE_CIPHERTEXT.match(text):
             options, command = "--input-type binary --output-type binary", "import"
         else:
             options, command = "--output-type json", "import" if is_manifest else "put"
         raise DotenvError(
-            "This file is encrypted with SOPS. Decrypt it in a pipe:\n\n"
+            f"This file is encrypted with SOPS. {advice}\n\n"
             f"    sops decrypt {options} {shlex.quote(file)} | caveau kv {command} {destination} -"
         )
     if is_manifest:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import shlex
 import sys
 from typing import Any
@@ -38,7 +39,15 @@ def import_(run: Invocation) -> int:
         data, options = (current or {}) | data, {"cas": metadata.get("version", 0)}
     with run.on_error(f"Error writing data to {path}"):
         secret = run.client.write(path, {"data": data, "options": options} if location.version == 2 else data)
-    return print_write_response(run, secret, path, location)
+    code = print_write_response(run, secret, path, location)
+    if run.is_table and sys.stdout.isatty() and not run.flags.get_string("field"):
+        name = os.path.basename(file)
+        words = ["-raw"] * run.flags.get_bool("raw") + [f"-file={name}"] * (name not in ("-", ".env"))
+        run.echo(
+            '\nTo keep the file current, run this in its directory, after "caveau machine add" and "join":\n\n'
+            f"    caveau sync add {shlex.join([*words, f'{location.mount}/{location.key}'])}"
+        )
+    return code
 
 
 def _parse_file(run: Invocation, file: str) -> dict[str, str]:
@@ -49,6 +58,8 @@ def _parse_file(run: Invocation, file: str) -> dict[str, str]:
         f"-{name}={run.flags.get_string(name)}" for name in ("address", "namespace", "mount") if run.flags.is_set(name)
     ]
     import_formats.reject_other_formats(text, "FILE" if file == "-" else file, shlex.join([*flags, run.args[0]]))
+    if run.flags.get_bool("raw"):
+        return dotenv.parse_raw(text)
     return dotenv.parse(text, terminal.warn, skip_unresolved=run.flags.get_bool("skip-unresolved"))
 
 
@@ -60,7 +71,8 @@ def export(run: Invocation) -> int:
         raise CommandError(f"No value found at {location.path('data')}")
     converted = {name: values.encode_json(value) for name, value in data.items() if not isinstance(value, str)}
     try:
-        text = dotenv.render(dict(sorted((data | converted).items())), terminal.warn)
+        variables = dict(sorted((data | converted).items()))
+        text = dotenv.render_raw(variables) if run.flags.get_bool("raw") else dotenv.render(variables, terminal.warn)
     except dotenv.DotenvError as error:
         raise CommandError(f"Cannot export {location.path('data')}: {error}", 1) from None
     if converted:
@@ -87,6 +99,8 @@ def _read(
     return split_data_and_metadata(secret, path) if location.version == 2 else (secret.get("data"), {})
 
 
+RAW = Flag("raw", "bool", 'Use the form of Podman and "docker run --env-file", in which quotes, $ and # are literal.')
+
 IMPORT = Command(
     "import",
     import_,
@@ -100,6 +114,7 @@ IMPORT = Command(
     field=True,
     flags=(
         MOUNT,
+        RAW,
         Flag("replace", "bool", "Remove the fields that are not in the file. Needs no read permission."),
         Flag(
             "skip-unresolved",
@@ -113,10 +128,10 @@ EXPORT = Command(
     "export",
     export,
     "Prints a secret as a .env file, quoted so that Docker Compose reads exactly the stored values. It fails if\n"
-    "a shell that loads the file could run a command, but unlike 'caveau run', it does write variables such as\n"
+    "a shell that loads the file could run a command, but unlike 'caveau sync', it does write variables such as\n"
     "PATH and LD_PRELOAD.\n\n"
     "    $ caveau kv export -mount=secret immich > .env",
     usage="[options] KEY",
     arity=ONE,
-    flags=(MOUNT, Flag("version", "int", "Version of the secret to export. The default is the latest version.")),
+    flags=(MOUNT, RAW, Flag("version", "int", "Version of the secret to export. The default is the latest version.")),
 )

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.cli.dotenv import DotenvError, parse, render
+from caveau.cli.dotenv import DotenvError, parse, parse_raw, quoted_names, render, render_raw, update
 from caveau.tests.support.tools import require
 
 VECTORS = json.loads((Path(caveau.__file__).parent / "ui/tests/secrets/dotenv-vectors.json").read_bytes())
@@ -115,11 +115,42 @@ def test_every_value_survives_a_round_trip():
         assert parse(render(variables)) == variables
 
 
+def unquoted_values():
+    values = map("".join, itertools.product("a!#*?^[]~:=/{},é", repeat=3))
+    return [value for value in values if not quoted_names({"A": value})]
+
+
+@pytest.mark.parametrize("shell", ["sh", "bash"])
+@pytest.mark.parametrize("prefix", ["", "export "])
+def test_a_shell_reads_an_unquoted_value_unchanged(shell, prefix):
+    script = "".join(f'{prefix}{render({"A": value})}echo "$A"\n' for value in unquoted_values())
+    assert subprocess.check_output([shell], input=script.encode()).decode().splitlines() == unquoted_values()
+
+
+def test_the_raw_form_has_no_quoting():
+    variables = {"A": "'a' $$b #c ", "B": ""}
+    assert parse_raw("\ufeff# note\r\n\r\n A='a' $$b #c \r\nB=") == parse_raw(render_raw(variables)) == variables
+    assert update("# note\nA=1 #2\nC=3", variables, raw=True) == "# note\nA='a' $$b #c \nB=\n"
+    with pytest.raises(DotenvError, match="line 2"):
+        parse_raw("A=1\nB\n")
+    with pytest.raises(DotenvError, match="line break"):
+        render_raw({"A": "1\nPATH=/tmp"})
+
+
+def test_an_update_changes_only_the_lines_whose_values_change():
+    text = '# note\r\nexport B=old # why\r\nGONE="1\n2"\nA=two words\nE=1 # empty\nURL=x${B}'
+    variables = {"A": "two words", "B": "n$w", "E": "", "NEW": "1", "URL": "xold"}
+    assert update(text, variables) == "# note\r\nexport B='n$w' # why\r\nA=two words\nE='' # empty\nURL=xold\nNEW=1\n"
+    for before, after in itertools.pairwise(random_secrets(500)):
+        assert update(f"# note\n{render(before)}", after) == f"# note\n{render(after)}"
+
+
 @pytest.mark.long
 def test_the_parser_of_compose_agrees():
     require("go")
     expected = {vector["text"]: vector["variables"] for vector in VECTORS["valid"]}
     expected |= {render(variables): variables for variables in random_secrets(20_000)}
+    expected |= {render({"A": value}): {"A": value} for value in unquoted_values()}
     generator, accepted = random.Random(6), {}
     for _ in range(200_000):
         start, end = generator.choice([("", ""), ("B=", ""), ("B='", "'"), ('B="', '"')])

@@ -30,6 +30,12 @@ def test_an_import_keeps_other_fields_unless_it_replaces_the_secret(caveau, path
     assert caveau("kv", "export", path).out == "USER=cy\n"
 
 
+def test_the_raw_form_is_imported_and_exported_literally(caveau, path):
+    assert caveau("kv", "import", "-raw", path, "-", stdin="A='pa$$' #1\n").code == 0
+    assert caveau("kv", "get", "-field=A", path).out == "'pa$$' #1"
+    assert caveau("kv", "export", "-raw", path).out == "A='pa$$' #1\n"
+
+
 def test_a_comment_that_compose_keeps_is_imported_with_a_warning(caveau, path):
     result = caveau("kv", "import", path, "-", stdin="USER=ann # note\nPASSWORD= #hunter2")
     assert (result.code, "value of PASSWORD." in result.err, "hunter2" in result.err) == (0, True, False)
@@ -74,7 +80,7 @@ def test_a_kubernetes_secret_is_decoded(caveau, path):
     for value, problem in (("/w==", "is binary"), ("a!", "not base64"), (1, "to strings")):
         assert problem in import_(data={"C": value}).err
     assert import_(data={"A": "w6k=", "B": "YQ=="}, stringData={"B": "b"}).code == 0
-    assert caveau("kv", "export", path).out == "A='é'\nB=b\n"
+    assert caveau("kv", "export", path).out == "A=é\nB=b\n"
 
 
 @pytest.mark.parametrize(("name", "text"), [
@@ -93,3 +99,8 @@ def test_a_sops_file_is_rejected_with_a_pipe_that_imports_it(caveau, path, tmp_p
     decrypt, store = map(shlex.split, result.err.strip().splitlines()[-1].split("|"))
     caveau(*store[1:], stdin=subprocess.check_output(decrypt, text=True))
     assert caveau("kv", "export", path).out == "A='pa$s'\n"
+    if name.endswith(".env"):
+        decrypt, store = map(shlex.split, next(line for line in result.err.splitlines() if "|" in line).split("|"))
+        caveau(*store[1:], stdin=subprocess.check_output(decrypt, text=True))
+        received = subprocess.check_output(["sops", "exec-env", file, 'printf %s "$A"'], text=True)
+        assert caveau("kv", "get", "-field=A", path).out == received
