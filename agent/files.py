@@ -12,9 +12,9 @@ from ..framework.host.files import write_private
 from ..framework.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
+from .program.directories import open_directory
 
 _DEFAULT_MODE = 0o644
-_MAX_LINKS = 40
 
 
 class Destination:
@@ -81,18 +81,6 @@ def read_regular_file(path: Path) -> bytes:
 
 
 def _inspect(path: Path) -> tuple[os.stat_result, set[int]]:
-    """Return ``path.lstat()``, and the owners of the links to directories that lead there, except root and this user.
-
-    Each directory is opened relative to the previous one, so that nobody can swap it for a link after its check.
-    """
-    flags = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW
-    names, owners, directory = list(path.parent.parts), list[int](), None
-    with contextlib.ExitStack() as stack:
-        while names:
-            entry = os.lstat(name := names.pop(0), dir_fd=directory)
-            if stat.S_ISLNK(entry.st_mode) and len(owners) < _MAX_LINKS:
-                owners.append(entry.st_uid)
-                names[:0] = Path(os.readlink(name, dir_fd=directory)).parts
-            else:
-                stack.callback(os.close, directory := os.open(name, flags, dir_fd=directory))
-        return os.lstat(path.name, dir_fd=directory), set(owners) - {0, os.geteuid()}
+    """Return ``path.lstat()``, and the other users who own links to directories that lead there."""
+    with open_directory(path.parent) as (directory, link_owners):
+        return os.lstat(path.name, dir_fd=directory), link_owners

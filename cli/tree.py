@@ -48,6 +48,7 @@ ROOT = Group(
         Lazy("secrets", "Manage secrets engines", ".commands.mounts:SECRETS"),
         Lazy("setup", "Set up a server on this machine", ".setup.command:SETUP"),
         Lazy("ssh", "Connect to a host over SSH", ".commands.ssh:SSH"),
+        Lazy("sync", "Keep files with secrets current on this host", "..agent.program.sync.command:SYNC"),
         Lazy("token", "Manage tokens", ".commands.token:TOKEN"),
         Lazy("transit", "Import keys into transit engines", ".commands.transit:TRANSIT"),
         Lazy("user", "Add, invite and offboard users, and manage their sessions", ".commands.user:USER"),

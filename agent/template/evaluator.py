@@ -35,14 +35,14 @@ class Template:
                 reason = f": {unsupported[name]}" if name in unsupported else " not defined"
                 raise TemplateError(f'function "{name[:64]}"{reason}', line)
 
-    def render(self, functions: Mapping[str, Callable[..., Any]]) -> str:
+    def render(self, functions: Mapping[str, Callable[..., Any]], dot: Any = None) -> str:
         """Render the template. Raises TemplateError, and the I/O errors of functions that read secrets or files.
 
         Bytes that are not UTF-8 are surrogate escapes in the result.
         """
         evaluator = _Evaluator(self._tree.definitions, functions, self._strict)
         try:
-            return evaluator.render(self._tree.nodes, None)
+            return evaluator.render(self._tree.nodes, dot)
         except RecursionError:
             raise TemplateError("templates are nested too deeply: check for infinite recursion") from None
 

@@ -8,7 +8,6 @@ from typing import Any
 from ...cli import durations
 from ...framework.formats.go_dates import format_go_time
 from ...framework.formats.gotemplate import TemplateError
-from ...framework.wire import format_duration, parse_duration
 from .values import FunctionTable, Time
 
 _SECONDS_PER_UNIT = {"y": 31_536_000, "mo": 2_592_000, "d": 86_400, "h": 3600, "m": 60, "s": 1}
@@ -48,13 +47,15 @@ def add_duration(duration: str, value: Any) -> Time:
 def seconds_to_duration(seconds: Any) -> str:
     """Format a number of seconds as a Go duration. An invalid value gives ``0s``."""
     try:
-        return format_duration(int(seconds))
+        return durations.format_go(int(seconds) * durations.SECOND)
     except (TypeError, ValueError):
         return "0s"
 
 
 def round_duration(value: Any) -> str:
     """Return only the largest unit of a duration, or of the distance to a time: ``2h`` for ``2h10m5s``."""
+    from ...framework.wire import parse_duration  # The single-file client lacks its dependencies.
+
     try:
         seconds = abs(time.time() - value.epoch_seconds if isinstance(value, Time) else parse_duration(value))
     except ValueError:

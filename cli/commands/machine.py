@@ -20,7 +20,7 @@ from .identity_output import (
     print_removal,
     printable,
 )
-from .machine_join import JOIN, is_unprotected, run_command
+from .machine_join import JOIN, is_unprotected, sync_advice
 
 _PATH = "identity/machine"
 
@@ -147,7 +147,7 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
         f'{message} If the host has no client yet, copy the file from "caveau write-client FILE" there.\n'
         f"On the host, run:\n\n    caveau machine join\n\n"
         f"Enter this join code. It works once, until {code['expire_time']}:\n\n    {code['join_code']}\n\n"
-        f"Then start a service with its secrets:\n\n    {run_command(code['name'], secrets)}"
+        f"{sync_advice(*secrets[:1])}"
     )
 
 
@@ -181,7 +181,7 @@ MACHINE = Group(
     "administrator, and run the other two commands on the host:\n\n"
     "    $ caveau machine add nas -read=secret/immich\n"
     "    $ caveau machine join\n"
-    "    $ caveau run -machine=nas -secret=secret/immich -- docker compose up -d",
+    "    $ caveau sync add secret/immich",
     (
         Command(
             "add",

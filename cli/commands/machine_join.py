@@ -46,16 +46,19 @@ def join(run: Invocation) -> int:
         raise CommandError(f"Error joining as {code.name}: {e}") from e
     return run.echo(
         f"Success! Joined {credential.address} as {code.name}. The credential is in {credential.directory}.\n\n"
-        f"Start a service with its secrets:\n\n    {run_command(credential.name, [])}"
+        f"{sync_advice()}"
     )
 
 
-def run_command(name: str, secrets: list[str]) -> str:
-    """Return an example of a command line that uses a machine."""
+def sync_advice(path: str = "PATH") -> str:
+    """Return the commands with which a host that has joined uses a secret."""
     import shlex
 
-    flags = [f"-secret={shlex.quote(path)}" for path in secrets or ["PATH"]]
-    return f"caveau run -machine={name} {' '.join(flags)} -- docker compose up -d"
+    return (
+        f"In each project's directory, let Caveau manage the .env file:\n\n    caveau sync add {shlex.quote(path)}\n\n"
+        "Then install the service that keeps these files current:\n\n    caveau sync install\n\n"
+        f"For a job such as a backup, use: caveau exec -secret={shlex.quote(path)} -- PROGRAM"
+    )
 
 
 def is_unprotected(address: transport.Address) -> bool:

@@ -19,6 +19,8 @@ _MODULES = """
     cli/* cli/commands/* agent/program/*
     agent/errors agent/held_secret agent/lifetimes agent/supervisor agent/tokens agent/variables
     agent/inheritance agent/process_tree
+    agent/program/sync/* agent/template/* framework/formats/gotemplate/* framework/formats/go_dates
+    framework/formats/regex framework/host/owners
     framework/backoff framework/clock framework/errors framework/event_types framework/moved framework/records
     framework/clients/proxies framework/formats/cidr framework/formats/globs framework/formats/hcl
     framework/host/files framework/host/paths framework/host/systemd framework/tls/trust framework/trials

@@ -1,0 +1,133 @@
+"""``caveau sync add``: declares a file in ``caveau.toml``, and registers the project."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+from contextlib import closing, suppress
+from pathlib import Path
+
+from ....cli import dotenv, terminal
+from ....cli.errors import CommandError
+from ....cli.files import decode_text
+from ....cli.flags import Flags
+from ....cli.invocation import Invocation
+from ....cli.machine_credentials import default_machine, load_credential
+from ....framework.host.files import write_private
+from ..fields import unsafe_names
+from ..reading import canonical_path
+from .delivery import deliver, finish
+from .errors import Outage, ProjectError
+from .hooks import compose_files, require_trusted_commands
+from .passes import Syncer
+from .plan import plan
+from .project import FILE_NAME, Project, load_project, read_source
+from .rendering import parse_env
+from .state import Record, State, is_service_running
+from .target import Target
+
+_FILE_FLAGS = ("file", "field", "template", "raw", "allow", "mode", "owner")
+_PROBE_TIMEOUT_SECONDS = 30
+
+
+def add(run: Invocation) -> int:
+    directory, flags = Path.cwd(), run.flags
+    record, project_file = Record.of(directory), directory / FILE_NAME
+    if not run.args and (not project_file.exists() or any(map(flags.is_set, _FILE_FLAGS))):
+        raise CommandError("Name the secret, for example: caveau sync add secret/nas/immich", 1)
+    previous = record.load().machine if record.path.exists() else ""
+    machine = load_credential(flags.get_string("machine") or previous or default_machine()).name
+    with closing(Syncer()) as syncer:
+        with record.locked():
+            state = finish(record.load()) if previous else State(str(directory), machine, {}, {}, {})
+            try:
+                text = _extended_text(directory, flags, run.args) if run.args else None
+                project = load_project(directory, text)
+                require_trusted_commands(project)
+                secrets = {path: syncer.source(machine).read(path) for path in project.secrets}
+                changes = plan(project, state, secrets, "" if flags.get_bool("force") else "this command with -force")
+            except (ProjectError, Outage) as error:
+                raise CommandError(f"Nothing was changed. {error}") from None
+            if text is not None:
+                mode = project_file.stat().st_mode & 0o777 if project_file.exists() else 0o644
+                write_private(project_file.resolve(), text.encode(), mode)
+            deliver(project, state._replace(machine=machine), secrets, changes)
+        if previous not in ("", machine):
+            syncer.source(previous).report(syncer.states())
+        if not syncer.run_pass([record]):
+            return 2
+        names = ", ".join(file.path for file in project.files)
+        run.echo(f"Success! Caveau manages {names}. {FILE_NAME} has no secrets, so you can commit it.")
+        _describe_hooks(syncer, project)
+    if not is_service_running():
+        run.echo("To keep the files current, run this once on this host: caveau sync install")
+    return 0
+
+
+def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | None:
+    """Return the project file with a table for the new file, or None if it already has that table."""
+    table = _file_table(directory, flags, [canonical_path(path) for path in paths])
+    if not (directory / FILE_NAME).exists():
+        return _preamble(bool(compose_files(directory)) and not flags.get_bool("raw")) + table
+    (new,) = load_project(directory, table).files
+    for file in load_project(directory).files:
+        if file.path == new.path:
+            compared = ["secrets", "field", "template", *filter(flags.is_set, ("raw", "allow", "mode"))]
+            compared += ["user", "group"] * flags.is_set("owner")
+            if any(getattr(file, name) != getattr(new, name) for name in compared):
+                advice = 'Name another file with -file, or edit it and run "caveau sync add" without arguments.'
+                raise ProjectError("config", f"{FILE_NAME} already declares {file.path} differently. {advice}")
+            return None
+    return decode_text(read_source(directory / FILE_NAME)).rstrip("\n") + "\n" + table
+
+
+def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:
+    is_env = not (flags.get_string("field") or flags.get_string("template"))
+    if not (path := flags.get_string("file") or (".env" if is_env else "")):
+        raise CommandError("-field and -template need -file, which names the file to write.", 1)
+    allowed = {name for names in flags.get_strings("allow") for name in names.split(",")}
+    old, mode = Target(directory, path).read(), flags.get_string("mode")
+    if old and old.data.startswith(b"# Written by caveau run"):
+        advice = "Disable and stop its unit first, and delete the file if it remains."
+        raise ProjectError("edited", f'"caveau run" has written {path}, and deletes it when it exits. {advice}')
+    if old and is_env:
+        with suppress(dotenv.DotenvError):  # The plan explains it.
+            allowed.update(unsafe_names(parse_env(old.data, raw=flags.get_bool("raw"))))
+    elif old:  # A container must also be able to read the file on a host where it is written anew.
+        mode = mode or f"{old.mode:04o}"
+    entries = {
+        "path": path,
+        "secret": secrets if secrets[1:] else secrets[0],
+        **{name: flags.get_string(name) for name in ("field", "template", "owner")},
+        "mode": mode,
+        "raw": flags.get_bool("raw"),
+        "allow": sorted(allowed),
+    }
+    lines = (f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in entries.items() if value)
+    return "\n[[file]]\n" + "".join(lines)
+
+
+def _preamble(uses_compose: bool) -> str:
+    for words in (["docker", "compose"], ["docker-compose"]) if uses_compose else ():
+        with suppress(OSError, subprocess.SubprocessError):
+            version = subprocess.check_output(  # noqa: S603
+                [*words, "version"], stderr=subprocess.DEVNULL, timeout=_PROBE_TIMEOUT_SECONDS
+            )
+            if b"Docker Compose" in version:  # not version 1 or podman-compose
+                return f"# After a change, caveau sync recreates the running services.\ncompose = {json.dumps(words)}\n"
+    return '# After a change, caveau sync can run a command:\n# command = ["systemctl", "try-restart", "NAME"]\n'
+
+
+def _describe_hooks(syncer: Syncer, project: Project) -> None:
+    """Show now whether Compose finds the project, and not at the first rotation."""
+    if project.compose:
+        try:
+            services = ", ".join(syncer.hooks.active_services(project, ()))
+        except ProjectError:
+            terminal.warn(f'A change cannot reach the containers until "{shlex.join(project.compose)} ps" works here.')
+        else:
+            none = f"none. If you start them with -p or -f, add those options to compose in {FILE_NAME}"
+            print(f"A change recreates the running services, which are now: {services or none}.")
+    elif not project.command:
+        print(f"To restart a service after a change, set command in {FILE_NAME}.")

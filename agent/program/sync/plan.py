@@ -1,0 +1,106 @@
+"""Decides what a project's files become, and whether they may be replaced. It writes nothing."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from typing import Any, NamedTuple
+
+from ....cli import dotenv
+from .errors import ProjectError
+from .project import File, Project
+from .rendering import format_names, parse_env, render, values_of
+from .source import Fetched
+from .state import Delivered, State, digest
+from .target import Content, Target
+
+
+class Change(NamedTuple):
+    """``is_news`` means that the service may not have these values. ``objection`` is what ``-force`` overrules."""
+
+    file: File
+    old: Content | None
+    new: Content
+    delivered: Delivered
+    is_news: bool
+    objection: ProjectError | None
+
+
+def plan(project: Project, state: State, secrets: Mapping[str, Fetched], force_command: str = "") -> list[Change]:
+    """Return a change for each file, even if it stays the same. Raises ProjectError.
+
+    With ``force_command``, which messages recommend, an objection is an error.
+    """
+    changes = [_plan_file(project, state, file, secrets) for file in project.files]
+    for change in changes if force_command else ():
+        if error := change.objection:
+            keep = f"To keep the file, {_store_advice(project, change.file)}\n" if change.old else ""
+            raise ProjectError(error.reason, f"{error}\n{keep}To take the server's values, run: {force_command}")
+    return changes
+
+
+def _plan_file(project: Project, state: State, file: File, secrets: Mapping[str, Fetched]) -> Change:
+    fields: dict[str, Any] = {name: value for path in file.secrets for name, value in secrets[path].fields.items()}
+    old, last = Target(project.directory, file.path).read(), state.files.get(file.path)
+    inputs = digest([file, fields])
+    if old and last and (last.inputs, last.content) == (inputs, digest(old.data)):
+        data = old.data  # A template with a salted hash or a date would otherwise change each time.
+    else:
+        data = render(file, fields, old.data if old else None)
+    base = old or Content(b"")
+    wanted = file.mode, file.user, file.group
+    new = Content(data, *(kept if value < 0 else value for value, kept in zip(wanted, base[1:], strict=True)))
+    delivered = Delivered(digest(data), digest(values_of(file, data)), inputs, sorted(fields) if file.is_env else [])
+    has_new_values = last is not None and last.values != delivered.values
+    objection = None
+    if not old or old.data != data:
+        objection = _edit_objection(file, old.data, data, last) if old else None
+        if last and has_new_values and not objection:
+            objection = _loss_objection(file, state, secrets, set(last.names) - set(delivered.names))
+    return Change(file, old, new, delivered, new != old or has_new_values, objection)
+
+
+def _edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -> ProjectError | None:
+    if last and (last.content == digest(old) or last.values == digest(values_of(file, old))):
+        return None
+    detail = " in the white space at its end." if old.rstrip() == new.rstrip() else "."
+    if file.is_env:
+        try:
+            before, after = (parse_env(data, raw=file.raw) for data in (old, new))
+        except dotenv.DotenvError as error:
+            detail = f", and cannot be imported as it is:\n{error}"
+        else:
+            # The last line of an unquoted base64 value looks like a name, so only the secret's names are shown.
+            names = [name for name in after if before.get(name) != after[name]]
+            extra = len(before.keys() - after.keys())
+            detail = f" in {format_names(names)}." if names else "."
+            detail += f" Variables that only the file has: {extra}." if extra else ""
+    start = "has been edited" if last else "already exists"
+    return ProjectError("edited", f"{file.path} {start}, and differs from {' and '.join(file.secrets)}{detail}")
+
+
+def _loss_objection(file: File, state: State, secrets: Mapping[str, Fetched], lost: set[str]) -> ProjectError | None:
+    for path in file.secrets:
+        offered, held = secrets[path].version, state.versions.get(path)
+        if held and offered.created < held.created:
+            return ProjectError(
+                "older",
+                f"The server's version {offered.number} of {path} is older than version {held.number}, which "
+                f"{file.path} has received. The server may have been restored from a backup.",
+            )
+    if lost:  # "kv put" in place of "kv patch" must not give a service an empty password.
+        return ProjectError("missing", f"{file.path} would lose {format_names(lost)}, which the secret no longer has.")
+    return None
+
+
+def _store_advice(project: Project, file: File) -> str:
+    if file.template is not None:
+        return "change its template or the secret to match."
+    if len(file.secrets) > 1:
+        return "change the secrets to match."
+    path, secret = str(project.directory / file.path), file.secrets[0]
+    if file.is_env:
+        words = ["import", "-replace", *["-raw"] * file.raw, secret, path]
+    else:
+        words = ["patch", secret, f"{file.field}=@{path}"]
+    return f"log in as the secret's owner and run: caveau kv {shlex.join(words)}"

@@ -1,0 +1,87 @@
+"""Turns the fields of secrets into the content of a file."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from contextlib import suppress
+from typing import Any
+
+from ....cli import dotenv
+from ....framework.host.files import decode_file_text
+from ..fields import field_text, unsafe_names
+from .errors import ProjectError
+from .project import FILE_NAME, File
+
+_HEADER = "# caveau sync keeps these values current. Change them in Caveau.\n"
+_NO_VALUE = "<no value>"
+_MAX_NAMES_SHOWN = 10
+
+
+def render(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
+    """An env file keeps the layout of its ``old`` content. Raises ProjectError."""
+    if file.template is not None:
+        return _render_template(file, file.template, fields)
+    if file.field is None:
+        return _render_env(file, fields, old)
+    if file.field not in fields:
+        raise ProjectError("missing", f"{file.path} needs the field {file.field} of {' or '.join(file.secrets)}.")
+    return field_text(fields[file.field]).encode()
+
+
+def parse_env(data: bytes, *, raw: bool) -> dict[str, str]:
+    """Raises DotenvError."""
+    try:
+        return (dotenv.parse_raw if raw else dotenv.parse)(decode_file_text(data))
+    except UnicodeDecodeError:
+        raise dotenv.DotenvError("it is not UTF-8 text.") from None
+
+
+def values_of(file: File, data: bytes) -> dict[str, str] | bytes:
+    """Return what matters in a file: the variables of a valid env file, and otherwise all of its bytes."""
+    with suppress(dotenv.DotenvError):
+        if file.is_env:
+            return parse_env(data, raw=file.raw)
+    return data
+
+
+def format_names(names: Iterable[str]) -> str:
+    """Whoever edits a secret chooses its fields' names, so they are shortened and escaped."""
+    shown = [ascii(name[:64])[1:-1] for name in sorted(names)]
+    return ", ".join(shown[:_MAX_NAMES_SHOWN]) + (" and others" if shown[_MAX_NAMES_SHOWN:] else "")
+
+
+def _render_env(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
+    if unsafe := unsafe_names(fields, file.allow):
+        raise ProjectError(
+            "render",
+            f"{file.path} would get variables that are invalid, or could control this host: {format_names(unsafe)}. "
+            f'Remove them from the secret. To accept one, add allow = ["NAME"] to the [[file]] in {FILE_NAME}, or '
+            '-allow=NAME to "caveau sync add".',
+        )
+    variables = {name: field_text(fields[name]) for name in sorted(fields)}
+    if old is not None and values_of(file, old) == variables:
+        return old
+    try:
+        return dotenv.update(_HEADER if old is None else old.decode(errors="replace"), variables, raw=file.raw).encode()
+    except dotenv.DotenvError as error:
+        raise ProjectError("render", f"Cannot render {file.path}: {error}.") from None
+
+
+def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
+    from ... import template  # Most hosts have no templates, and save the memory.
+
+    scratch = template.Scratch().as_struct()
+    functions = {**template.FUNCTIONS, "scratch": lambda: scratch}
+    unsupported = dict.fromkeys(("secret", "secrets", "pkiCert"), f"name the secret in {FILE_NAME}, and write .FIELD")
+    try:
+        parsed = template.Template(source, file.delimiters[0], file.delimiters[1], strict=True)
+        parsed.check(functions, template.UNSUPPORTED_FUNCTIONS | unsupported)
+        text = parsed.render(functions, template.from_json(fields))
+    except template.TemplateError as error:
+        raise ProjectError("render", f"Cannot render {file.path}: {error}.") from None
+    except ImportError as error:
+        problem = f"a function needs {error.name}, which comes with a full installation of Caveau"
+        raise ProjectError("render", f"Cannot render {file.path}: {problem}.") from None
+    if _NO_VALUE in text and _NO_VALUE not in source:  # As in Go, "index" accepts a missing key even in strict mode.
+        raise ProjectError("missing", f"The template of {file.path} prints a field that is missing or null.")
+    return text.encode(errors="surrogateescape")

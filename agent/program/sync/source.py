@@ -1,0 +1,145 @@
+"""The requests of one machine: its report, whose response says which secrets have changed, and the reads."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import socket
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from datetime import datetime
+from typing import Any, NamedTuple, TypeVar
+
+from ....cli import terminal
+from ....cli.client import APIError, Client, ClientError
+from ....cli.errors import CommandError
+from ...held_secret import SecretNotFound
+from ...lifetimes import SuspendAwareClock
+from ..reading import Mount, find_mount, read_fields
+from ..session import MachineSession
+from .errors import Outage, ProjectError
+from .project import MAX_NAME_LENGTH
+from .state import State, Version
+
+_MAX_HOST_LENGTH = 128
+_MAX_MESSAGE_LENGTH = 400
+_T = TypeVar("_T")
+
+
+class Fetched(NamedTuple):
+    fields: dict[str, Any]
+    version: Version
+
+
+class Source:
+    def __init__(self, machine: str) -> None:
+        self._machine = machine
+        self._session: MachineSession | None = None
+        self._client: Client | None = None
+        self._mounts: dict[str, Mount] = {}  # by the path of the secret
+        self._reported: dict[str, Any] | None = None  # None unless the last report was accepted
+        self._outage = self._rejection = ""
+        self.revisions: dict[str, int] = {}
+
+    def start_pass(self, states: Iterable[State]) -> None:
+        self._outage, self._reported = "", None
+        self.report(states)
+
+    def report(self, states: Iterable[State]) -> bool:
+        """Report this machine's projects unless this pass already has, and return whether the server has accepted."""
+        projects = {
+            _label(state.directory, MAX_NAME_LENGTH): _summary(state)
+            for state in states
+            if state.machine == self._machine
+        }
+        if projects == self._reported:
+            return True
+        body = {"host": _label(f"{user_name()}@{socket.gethostname()}", _MAX_HOST_LENGTH), "projects": projects}
+        self._reported, self.revisions = None, {}
+        try:
+            data = self._call(lambda client: client.request_data("POST", "identity/machine-report", body=body))
+        except (ClientError, Outage) as error:
+            if isinstance(error, APIError) and error.status == 400 and error.reason != self._rejection:
+                self._rejection = error.reason
+                terminal.warn(f"The server has rejected this host's report: {_one_line(error)}")
+            return False
+        self._reported = projects
+        if isinstance(revisions := data.get("revisions"), dict):
+            self.revisions = revisions
+        return True
+
+    def read(self, path: str) -> Fetched:
+        """Raises ProjectError or Outage."""
+        try:
+            return self._call(lambda client: self._read(client, path))
+        except SecretNotFound as error:
+            raise ProjectError("missing", f"Cannot read {path}: {error}.") from None
+        except ClientError as error:
+            if isinstance(error, APIError) and error.status == 403:
+                grant = f"caveau grant add -user=machine-{self._machine} {path}"
+                advice = f"If that is the right path of a KV secret, its owner can run: {grant}"
+                raise ProjectError("denied", f"This machine may not read {path}. {advice}") from None
+            if self._reported is not None or (isinstance(error, APIError) and error.status != 503):
+                raise ProjectError("other", f"Cannot read {path}: {_one_line(error)}") from None
+            self._outage = _one_line(error)  # The other projects of this pass need not wait for the same timeout.
+            raise Outage(self._outage) from None
+
+    def log_out(self) -> None:
+        """Revoke the token, so that passes from cron do not accumulate them."""
+        if self._client and not self._outage:
+            with suppress(ClientError):
+                self._client.write("auth/token/revoke-self")
+
+    def _read(self, client: Client, path: str) -> Fetched:
+        # The mount is looked up again after a failure, because it may have been upgraded or replaced.
+        mount = self._mounts.pop(path, None) or find_mount(client, path)
+        if not mount.is_kv:
+            raise ProjectError("config", f'{path} is not a KV secret. For secrets with leases, use "caveau agent".')
+        fields, metadata, _ = read_fields(client, mount, path)
+        self._mounts[path] = mount
+        if not metadata:
+            return Fetched(fields, Version())
+        return Fetched(
+            fields, Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
+        )
+
+    def _call(self, request: Callable[[Client], _T]) -> _T:
+        try:
+            return request(self._log_in())
+        except APIError as error:
+            if not (error.status == 403 and self._session and self._session.discard_invalid_token()):
+                raise
+        return request(self._log_in())
+
+    def _log_in(self) -> Client:
+        if not self._outage:
+            try:
+                self._session = self._session or MachineSession(self._machine, SuspendAwareClock())
+                self._client = self._session.client()
+            except (ClientError, CommandError) as error:
+                self._outage = _one_line(error)
+            else:
+                return self._client
+        raise Outage(self._outage)
+
+
+def user_name() -> str:
+    try:
+        return pwd.getpwuid(os.geteuid()).pw_name
+    except KeyError:
+        return str(os.geteuid())
+
+
+def _summary(state: State) -> dict[str, Any]:
+    # A command that is still running has not succeeded yet.
+    failure = state.failure or ("command" if state.is_command_due else "")
+    versions = {path: version.number for path, version in state.versions.items()}
+    return {"secrets": versions, "failure": failure} if failure else {"secrets": versions}
+
+
+def _label(text: str, length: int) -> str:
+    return "".join(character if character.isprintable() else "?" for character in text[-length:])
+
+
+def _one_line(error: Exception) -> str:
+    return " ".join((error.reason if isinstance(error, APIError) else str(error)).split())[:_MAX_MESSAGE_LENGTH]

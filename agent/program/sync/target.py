@@ -1,0 +1,93 @@
+"""Reads and replaces a delivered file.
+
+Its directory may belong to a container's user while ``sync`` runs as root, so no link of another user is followed.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ....framework.host.files import sync
+from ..directories import open_directory
+from .errors import ProjectError
+from .state import Record
+
+_MAX_FILE_BYTES = 32 << 20  # the default limit of a request
+
+
+class Content(NamedTuple):
+    data: bytes
+    mode: int = 0o600
+    user: int = -1
+    group: int = -1
+
+
+class Target:
+    """The methods raise ProjectError."""
+
+    def __init__(self, directory: Path, name: str) -> None:
+        self._path = directory / name
+        self._staged_name = f".caveau-{Record.of(directory).name[:8]}.{self._path.name}"
+
+    def read(self, *, staged: bool = False) -> Content | None:
+        name = self._staged_name if staged else self._path.name
+        with self._errors("read"), suppress(FileNotFoundError), _opened(self._path.parent) as directory:
+            status = os.lstat(name, dir_fd=directory)
+            if not stat.S_ISREG(status.st_mode) or status.st_size > _MAX_FILE_BYTES:
+                raise OSError("it must be a regular file of at most 32 MiB. For a symbolic link, name its target")
+            with open(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "rb") as file:
+                return Content(file.read(status.st_size), status.st_mode & 0o777, status.st_uid, status.st_gid)
+        return None
+
+    def stage(self, content: Content) -> None:
+        """Write the new content durably, next to the file."""
+        self.discard()
+        with self._errors("write"):
+            for path in reversed(self._path.parents):
+                if not path.exists():
+                    with _opened(path.parent) as directory:
+                        os.mkdir(path.name, 0o755, dir_fd=directory)
+                        sync(directory)
+            with _opened(self._path.parent) as directory:
+                handle = os.open(self._staged_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory)
+                with open(handle, "wb") as file:
+                    file.write(content.data)
+                    file.flush()
+                    with self._errors("set the owner of"):
+                        os.fchown(handle, content.user, content.group)
+                    os.fchmod(handle, content.mode)
+                    sync(handle)
+                sync(directory)
+
+    def commit(self) -> None:
+        with self._errors("replace"), _opened(self._path.parent) as directory:
+            os.replace(self._staged_name, self._path.name, src_dir_fd=directory, dst_dir_fd=directory)
+            sync(directory)
+
+    def discard(self) -> None:
+        with suppress(OSError), _opened(self._path.parent) as directory:
+            os.unlink(self._staged_name, dir_fd=directory)
+
+    @contextmanager
+    def _errors(self, action: str) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise ProjectError("write", f"Cannot {action} {self._path}: {error.strerror or error}.") from None
+
+
+@contextmanager
+def _opened(path: Path) -> Iterator[int]:
+    with open_directory(path) as (location, link_owners):
+        if link_owners:
+            raise OSError("its path leads through another user's symbolic link")
+        directory = os.open(".", os.O_RDONLY, dir_fd=location)  # Unlike the location, this can be synced.
+    try:
+        yield directory
+    finally:
+        os.close(directory)

@@ -1,0 +1,176 @@
+"""What a pass delivers, and what it leaves alone."""
+
+from __future__ import annotations
+
+import contextlib
+import errno
+import os
+import shlex
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from caveau.agent.program.sync.passes import Syncer
+from caveau.agent.program.sync.state import Record
+from caveau.tests.agent.sync.conftest import PROJECT, files_with, runs
+
+pytestmark = pytest.mark.heavy
+
+
+@pytest.fixture(autouse=True)
+def _project(host):
+    host.add_project()
+
+
+@pytest.fixture
+def service_pass(host):
+    with contextlib.closing(Syncer(3600)) as syncer:
+        yield lambda: syncer.run_pass(Record.all())
+
+
+def follow_advice(host, output, start):
+    host.caveau(*shlex.split(output[output.index(start) :].splitlines()[0])[1:])
+
+
+def test_a_rotation_replaces_all_files_and_runs_the_command_once(host):
+    host.rotate("hunter2")
+    host.sync()
+    host.rotate("hunter2")
+    host.sync()
+    assert (Path("seen").read_text().count("hunter2"), runs(), host.statuses()) == (3, 2, ["current"])
+    assert Path("app.conf").read_text() == '{{ theirs }} "hunter2"\n'
+    assert Path("keys/pw").stat().st_mode & 0o777 == 0o644
+
+
+def test_a_template_is_rendered_again_only_when_it_or_its_fields_change(host):
+    Path("app.tpl").write_text("[[ sprig_uuidv4 ]]")
+    host.sync()
+    host.rotate("hunter1")
+    host.sync()
+    assert runs() == 2
+
+
+@pytest.mark.parametrize(("command", "status"), [
+    ("kv delete secret/nas/app", "missing"),
+    ("kv put secret/nas/app PW=hunter2", "missing"),
+    ("kv put secret/nas/app USER_NAME=bob", "missing"),
+    ("kv patch secret/nas/app PW=hunter2 COMPOSE_FILE=other.yaml", "render"),
+    ("grant remove -user=machine-nas secret/nas/", "denied"),
+    ("machine remove nas", "offline"),
+    ("operator seal", "offline"),
+])  # fmt: skip
+def test_a_failure_leaves_the_last_good_files(host, command, status):
+    host.caveau(*command.split())
+    host.sync(code=2)
+    assert (files_with("hunter1"), runs(), host.statuses()) == (3, 1, [status])
+
+
+@pytest.mark.parametrize("template", ["[[ .GONE ]]", '[[ index . "gone" ]]', "[[ if ]]"])
+def test_a_broken_template_stops_its_whole_project_and_no_other(host, template):
+    Path("../other").mkdir()
+    with contextlib.chdir("../other"):
+        host.sync("add", "secret/nas/app")
+    Path("app.tpl").write_text(template)
+    host.rotate("hunter2")
+    assert "app.conf" in host.sync(code=2)
+    assert files_with("hunter1") == 3
+    assert "hunter2" in Path("../other/.env").read_text()
+
+
+@pytest.mark.parametrize("successes", [0, 4, 6])
+def test_a_full_disk_leaves_no_part_of_a_delivery(host, monkeypatch, successes):
+    host.rotate("hunter2")
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "fsync", Mock(side_effect=[None] * successes + [OSError(errno.ENOSPC, "No space")] * 9))
+        assert "No space" in host.sync(code=2)
+    assert (files_with("hunter1"), runs(), list(Path().rglob(".caveau*"))) == (3, 1, [])
+    host.sync()
+    assert files_with("hunter2") == 3
+
+
+@pytest.mark.parametrize(("advice", "result"), [("caveau kv", "hunter9"), ("caveau sync -force", "hunter1")])
+@pytest.mark.parametrize("name", [".env", "keys/pw"])
+def test_an_edit_can_be_kept_or_discarded(host, name, advice, result):
+    Path(name).write_text(Path(name).read_text().replace("hunter1", "hunter9"))
+    output = host.sync(code=2)
+    assert (files_with("hunter9"), host.statuses()) == (1, ["edited"])
+    follow_advice(host, output, advice)
+    host.sync()
+    assert (files_with(result), runs()) == (3, 2)
+
+
+def test_a_new_comment_survives_a_rotation(host):
+    Path(".env").write_text(Path(".env").read_text() + "# mine\n")
+    host.rotate("hunter2")
+    host.sync()
+    assert Path(".env").read_text().endswith("PW=hunter2\nUSER_NAME=ann\n# mine\n")
+
+
+@pytest.mark.parametrize(("advice", "result"), [("caveau kv", "hunter2"), ("caveau sync -force", "hunter1")])
+def test_a_recreated_secret_is_delivered_and_an_older_one_with_the_same_number_is_not(host, advice, result):
+    host.caveau("kv", "move", "secret/nas/app", "secret/backup")
+    host.rotate("hunter2")
+    host.sync()
+    host.caveau("kv", "metadata", "delete", "secret/nas/app")
+    host.caveau("kv", "move", "secret/backup", "secret/nas/app")
+    output = host.sync(code=2)
+    assert (files_with("hunter2"), host.statuses()) == (3, ["older"])
+    follow_advice(host, output, advice)
+    host.sync()
+    assert files_with(result) == 3
+
+
+def test_the_command_is_due_until_it_succeeds_but_never_runs_without_its_files(host):
+    Path("broken").touch()
+    host.rotate("hunter2")
+    assert "exited with status 1" in host.sync(code=2)
+    assert host.statuses() == ["command"]
+    host.server.seal()
+    Path("broken").unlink()
+    Path(".env").rename("away")
+    host.sync(code=2)
+    assert "hunter2" not in Path("seen").read_text()
+    Path("away").rename(".env")
+    host.sync(code=2)
+    assert (runs(), host.statuses()) == (2, ["offline"])
+
+
+def test_a_command_that_hangs_is_stopped(host):
+    Path("caveau.toml").write_text('timeout = "10ms"\n' + PROJECT.replace("test !", "sleep 999; test !"))
+    host.rotate("hunter2")
+    assert "exceeded the timeout" in host.sync(code=2)
+
+
+def test_the_service_waits_before_it_repeats_a_command_unless_the_files_change(host, service_pass):
+    Path("broken").touch()
+    host.rotate("hunter2")
+    assert not service_pass()
+    Path("broken").unlink()
+    assert not service_pass()
+    Path("app.tpl").write_text("new")
+    assert service_pass()
+
+
+def test_the_service_restores_a_file_each_time_that_it_is_deleted(host, service_pass):
+    for _ in range(3):
+        Path(".env").unlink()
+        assert service_pass()
+        assert files_with("hunter1") == 3
+
+
+@pytest.mark.parametrize("status", [403, 404, 500])
+def test_secrets_arrive_although_the_report_fails(host, status):
+    host.rotate("hunter2")
+    with host.server.failing(status, "identity/machine-report"):
+        host.sync()
+    assert files_with("hunter2") == 3
+
+
+def test_a_secret_without_versions_is_delivered(host):
+    host.caveau("secrets", "enable", "-path=old", "-version=1", "kv")
+    host.caveau("kv", "put", "old/app", "PW=hunter1")
+    host.caveau("grant", "add", "-user=machine-nas", "old/app")
+    host.sync("add", "-file=old", "-field=PW", "old/app")
+    host.caveau("kv", "put", "old/app", "PW=hunter2")
+    host.sync()
+    assert Path("old").read_text() == "hunter2"
