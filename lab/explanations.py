@@ -78,6 +78,9 @@ WORDINGS = {
         "newer", "steps down and adopts the higher term {message.term} from {peer}, {news}{non_member}"
     ),
     Reason.NO_QUORUM: Wording("alone", "steps down because no quorum responds: {silence}"),
+    Reason.REPLICATION_STALLED: Wording(
+        "alone", "steps down because its entries reach no quorum: {peer} responds only to heartbeats"
+    ),
     Reason.QUORUM_NOT_CHECKED: Wording(
         "alone", "cannot commit, but keeps leading because check-quorum is off: {silence}"
     ),

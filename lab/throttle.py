@@ -31,10 +31,15 @@ class Throttle:
         if len(self._queue) == 1:
             self._schedule()
 
+    @property
+    def partial_bytes(self) -> float:
+        """How much of the first item has passed."""
+        return self._sent_bytes + ((self._loop.time() - self._updated_at) * self._link.bandwidth if self._timer else 0)
+
     def change(self, link: Link) -> None:
         if self._timer:
             self._timer.cancel()
-            self._sent_bytes += (self._loop.time() - self._updated_at) * self._link.bandwidth
+            self._sent_bytes = self.partial_bytes
         self._link = link
         self._schedule()
 

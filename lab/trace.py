@@ -65,6 +65,7 @@ class TracingTransport:
         self.drops: Mapping[str, Collection[str]] = {}
         self.set_peers = transport.set_peers
         self.can_send = transport.can_send
+        self.count_receipts, self.reconnect = transport.count_receipts, transport.reconnect
         self.close = transport.close
 
     async def start(self, receiver: Receiver) -> None:
@@ -111,6 +112,7 @@ class AddressMappingTransport:
         self._transport, self._addresses = transport, addresses
         self.start, self.send = transport.start, transport.send
         self.can_send, self.close = transport.can_send, transport.close
+        self.count_receipts, self.reconnect = transport.count_receipts, transport.reconnect
 
     def set_peers(self, others: Sequence[Server]) -> None:
         self._transport.set_peers([Server(peer.id, self._addresses[peer.id], peer.voter) for peer in others])

@@ -6,7 +6,7 @@ Each ``Phase`` is checked by itself. The bounds are generous, so that a violatio
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from itertools import combinations, pairwise, permutations
+from itertools import pairwise, permutations
 from math import inf
 from typing import NamedTuple
 
@@ -119,17 +119,16 @@ class _PhaseCheck:
         self._writers = [period for period in run.writing if period.since < until <= period.until + 0.01]
         recent = [a for a, b in pairwise(run.phases) if phase.since - _AFTERMATH_SECONDS < b.since <= phase.since]
         is_aftermath = any(_is_disturbed(each, run.experiment.nodes) for each in recent)
-        round_trip = max(map(self._quorum_round_trip, (*recent, phase)))
+        round_trip = max(map(self._voter_round_trip, (*recent, phase)))
         self._failover_seconds = _FAILOVER_SECONDS + _FAILOVER_ROUND_TRIPS * round_trip
         self._settled_at = phase.since + self._failover_seconds + _AFTERMATH_SECONDS * is_aftermath
 
-    def _quorum_round_trip(self, phase: Phase) -> float:
-        """Return the round trip within the fastest quorum around the leader, or between all nodes if there is none."""
+    def _voter_round_trip(self, phase: Phase) -> float:
+        """Return the longest round trip between the reachable voters, or between all nodes if they are no quorum."""
         leader, nodes = self._paths.leader(phase.since), _reachable(phase)
         leaders = {leader.node, self._last_leader.node}
-        quorums = combinations(set(leader.voters).intersection(nodes), len(leader.voters) // 2 + 1)
-        trips = (_round_trip(phase, leaders.union(quorum)) for quorum in quorums)
-        return min(trips, default=_round_trip(phase, phase.disks))
+        voters = set(leader.voters).intersection(nodes)
+        return _round_trip(phase, leaders | voters if 2 * len(voters) > len(leader.voters) else phase.disks)
 
     def findings(self) -> Iterator[tuple[str, str]]:
         """Yield the description and the details of each violation."""

@@ -53,6 +53,9 @@ class _WithoutCheckQuorum(Replication):
             self._explained_at = self._clock()
             self._outbox.explain(Reason.QUORUM_NOT_CHECKED)
 
+    def _on_quorum_stalled(self, stalled: list[str], responding: list[str]) -> None:
+        """Keep leading."""
+
 
 _OVERRIDES: dict[str, tuple[type, ...]] = {
     "pre-vote": (_WithoutPreVote,),

@@ -12,7 +12,7 @@ from itertools import permutations
 from math import inf
 
 from ...storage.raft.interface import Server
-from ...storage.raft.transport.base import Receiver, is_on_replication_stream
+from ...storage.raft.transport.base import TLS_RECORD_BYTES, Receiver, is_on_replication_stream
 from ...storage.raft.transport.codec import decode, encode
 from ...storage.raft.transport.messages import Message
 from ..shape import Link, Pair
@@ -117,6 +117,11 @@ class Wires:
         """Return whether the connection is open and has buffer space."""
         wire = self._wires.get(pair)
         return wire is not None and wire.throttle.queued_bytes < _MAX_BUFFERED_BYTES
+
+    def count_receipts(self, pair: Pair) -> int:
+        """Return how many TLS records of the current message on the replication stream have arrived."""
+        wire = self._wires.get(pair)
+        return 0 if wire is None else int(wire.replication_throttle.partial_bytes // TLS_RECORD_BYTES)
 
     def send(self, source: int, target: int, data: bytes, is_replication: bool) -> None:
         """Schedule the delivery of ``data``, or buffer it while the link is blocked.
@@ -229,6 +234,12 @@ class SimulatedTransport:
     def can_send(self, node: str) -> bool:
         return self._wires.has_room((self._number, self._names.index(node)))
 
+    def count_receipts(self, node: str) -> int:
+        return self._wires.count_receipts((self._number, self._names.index(node)))
+
+    def reconnect(self, node: str) -> None:
+        self._wires.disconnect((self._number, self._names.index(node)))
+
     async def close(self) -> None:
         self._wires.leave(self._number)
 
@@ -238,7 +249,7 @@ class SimulatedTransport:
         return other in self._others
 
     def arrive(self, source: int, data: bytes) -> None:
-        if message := decode(data):
+        if isinstance(message := decode(data), Message):
             self._call_soon(self._receiver.on_message, self._names[source], message)
 
     def connected(self, other: int, is_connected: bool) -> None:

@@ -7,6 +7,7 @@ a certificate for a key that it generated itself.
 from __future__ import annotations
 
 import asyncio
+import logging
 import os
 import re
 import secrets
@@ -31,11 +32,14 @@ from .settings import NODE_ID_PATTERN
 if TYPE_CHECKING:
     from ..seal.unseal import SealCore
 
+_log = logging.getLogger(__name__)
+
 NODE_PREFIX = "core/raft/node/"
 """The storage prefix of the member records. The rest of the key is the node ID."""
 JOIN_TOKEN_PREFIX = "core/raft/join-token/"
 _CHALLENGE_TTL_SECONDS = 600.0
 _MAX_CHALLENGES = 1000
+_MIN_SILENCE_SECONDS = 3.0  # several heartbeats, even with the largest performance_multiplier
 
 
 class Admission:
@@ -90,8 +94,8 @@ class Admission:
     async def _admit(self, request: JoinRequest) -> dict[str, Any]:
         """Verify a joining node's proof, add it as a non-voter, and return its certificate, the CA and a counter-proof.
 
-        Must run on the leader. Replaces a non-voter with the same ID. Raises InvalidRequest if the proof is wrong, a
-        voter has the ID, or another node has the address.
+        Must run on the leader. Raises InvalidRequest if the proof is wrong, a member that it may not replace has the
+        ID, or another node has the address.
         """
         self._cluster.require_leader()
         cluster = self._cluster
@@ -101,31 +105,53 @@ class Admission:
         address = _validate_address(request.cluster_addr)
         members = cluster.engine.status.configuration
         existing = members.find(request.server_id)
-        if existing is not None and existing.voter:
-            raise InvalidRequest(
-                f"the cluster already has a node with the node_id {request.server_id}: use a different "
-                "node_id or, to replace that node, first run: operator raft remove-peer"
-            )
+        if existing is not None:
+            self._check_replaceable(existing, request)
         for other in members.servers:
             if other.address == address and other.id != request.server_id:
                 raise InvalidRequest(
                     f"{address} is the address of node {other.id}: if this node replaces it, first run:"
                     f" operator raft remove-peer {other.id}"
                 )
+        if existing is not None:
+            # The node has forgotten its votes and the entries that it has acknowledged. It gets no certificate, and so
+            # cannot send any Raft message, until the other voters have committed its removal.
+            await cluster.engine.remove(existing.id)
+            _log.warning("node %s has lost its data: it was removed, and joins again as a non-voter", existing.id)
         changes[NODE_PREFIX + request.server_id] = MemberRecord(request.non_voter, secrets.token_hex(16)).dump()
         await cluster.write(changes)
-        # The node rejoins with an empty directory, so its old replication progress is no longer valid.
-        if existing is not None:
-            await cluster.engine.remove(request.server_id)
         await cluster.engine.add(Server(request.server_id, address, voter=False))
         certificate, authority = await cluster.issue_certificate(request.server_id, key)
         pems = certificate.decode(), authority.decode()
+        cluster.require_leader()  # so that the last applied entry is from the current term
+        term, index = cluster.engine.status.term, cluster.engine.last_applied
         return {
             "certificate": pems[0],
             "authority": pems[1],
             "proof": proof.prove(secret, "cluster", request.server_id, *pems),
-            "index": cluster.engine.last_applied,
+            "index": index,
+            "term": term,
+            "term_proof": proof.prove(secret, "cluster", request.server_id, term, index),
         }
+
+    def _check_replaceable(self, member: Server, request: JoinRequest) -> None:
+        """Raise InvalidRequest unless the joining node may take the place of the member that has its ID."""
+        is_running = member.id == self._cluster.node or any(
+            peer.id == member.id and peer.connected and peer.seconds_since_contact < _MIN_SILENCE_SECONDS
+            for peer in self._cluster.engine.status.peers
+        )
+        if is_running and (member.voter or request.token):
+            reason = "which is running"
+        elif member.voter and request.token:
+            reason = "which is a voter, with a join token"
+        elif member.voter and member.address != request.cluster_addr:
+            reason = "which has another address"
+        else:
+            return
+        raise InvalidRequest(
+            f"the cluster already has a node with the node_id {member.id}: use a different node_id or, to replace "
+            f"that node, {reason}, first run: operator raft remove-peer"
+        )
 
     async def _consume_secret(self, request: JoinRequest) -> tuple[bytes, dict[str, bytes | None]]:
         """Return the secret that the node must know (challenge or join token), and the storage changes that consume it.

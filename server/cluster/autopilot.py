@@ -20,6 +20,7 @@ from ...framework.wire import SECONDS
 
 if TYPE_CHECKING:  # every server imports this module, and only one with Raft storage should load the Raft driver
     from ...storage.raft.interface import Peer, Server, Status
+    from .addresses import MemberAddresses
     from .local_node import LocalNode
 
 _log = logging.getLogger(__name__)
@@ -80,7 +81,8 @@ class MemberHealth:
 class Autopilot:
     """Promotes and removes members. Only knows what happened since this node became the leader."""
 
-    def __init__(self, cluster: LocalNode) -> None:
+    def __init__(self, cluster: LocalNode, addresses: MemberAddresses) -> None:
+        self._addresses = addresses
         self._cluster = cluster
         self._health_since: dict[str, tuple[bool, float]] = {}  # by node: whether it is healthy, and since when
         self._first_seen: dict[str, float] = {}  # by node: when this leader first saw it
@@ -137,6 +139,7 @@ class Autopilot:
             first_seen = self._first_seen.setdefault(server.id, now)
             damaged = status.damaged if is_self else peer is not None and peer.damaged
             healthy = not damaged and (is_self or (peer is not None and _is_healthy(peer, status, settings)))
+            healthy = healthy and server.id not in self._addresses.failures
             before = self._health_since.get(server.id)
             if before is None or before[0] != healthy:
                 before = self._health_since[server.id] = healthy, now
@@ -164,7 +167,7 @@ class Autopilot:
                 state = "is lagging behind" if member.connected else "is unreachable"
                 state = "has damaged storage" if member.storage_damaged else state
                 failures[member.server.id] = f"node {member.server.id} at {member.server.address} {state}"
-        return failures
+        return failures | self._addresses.failures
 
     async def tick(self) -> None:
         """Promote or remove one member at most, because each change affects whether the next is safe."""

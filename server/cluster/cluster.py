@@ -21,6 +21,7 @@ from ...storage.raft.interface import MembershipRefused, NotLeader, Server
 from ...storage.raft.transport.tls import ALPN
 from ..config import ServerConfig
 from ..seal.unseal import SealCore
+from .addresses import MemberAddresses
 from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
 from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
@@ -47,7 +48,8 @@ class Cluster(ClusterNode):
         super().__init__(store.node, store.driver, store.tls, config, clock)
         self.store = store
         self.port.protocols[ALPN] = store.transport.protocol
-        self.autopilot = Autopilot(self)
+        self._addresses = MemberAddresses(self)
+        self.autopilot = Autopilot(self, self._addresses)
         self.rotation = CaRotation(self, self.autopilot, store.settings.authority_period)
         self.admission: Admission
         self.joining: Joiner
@@ -258,6 +260,7 @@ class Cluster(ClusterNode):
 
     async def start_networking(self) -> None:
         """Start accepting cluster connections and exchanging Raft messages, with the current credentials."""
+        self.store.transport.address = self.address
         self.port.serve()
         await self.store.gate.unlock()
 
@@ -310,17 +313,15 @@ class Cluster(ClusterNode):
             job.clear()
 
     async def run_maintenance(self) -> None:
-        """Run one round of maintenance: renew this node's certificate and, on the leader, rotate the CA, update its
-        address, run autopilot and collect metrics.
+        """Run one round of maintenance: renew this node's certificate and, on the leader, rotate the CA, update the
+        members' addresses, run autopilot and collect metrics.
         """
         self._warn_if_no_quorum()
         if await self.rotation.reload_if_changed() or self.is_renewal_due():
             await self.renew_certificate()
         if self.engine.is_leader:
             await self.rotation.run_maintenance()
-            member = self.engine.status.configuration.find(self.node)
-            if member is not None and self.address and member.address != self.address:
-                await self.engine.add(Server(self.node, self.address))
+            await self._addresses.update()
             await self.autopilot.tick()
             self._problems.replace("cluster_member", self.autopilot.failures())
             self.metrics.collect()

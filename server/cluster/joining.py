@@ -126,10 +126,14 @@ class Joiner:
                 rfc3339(int(now)),
                 rfc3339(issued),
             )
+        term, index = response.get("term"), response.get("index")
+        if isinstance(term, int) and isinstance(index, int):  # releases up to 0.6.0 send no term
+            proof.verify(str(response.get("term_proof")), secret, "cluster", cluster.node, term, index)
+            cluster.engine.on_admitted(term, index)
         await cluster.set_credentials(credentials)
         await cluster.start_networking()
         self.admitted = True
-        if isinstance(index := response.get("index"), int):
+        if isinstance(index, int):
             self._admission_index = index
         _log.info("node %s joined the cluster at %s and is waiting for its data", cluster.node, client.url)
 

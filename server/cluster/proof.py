@@ -41,12 +41,12 @@ class JoinRequest(Settings):
         return self.server_id, self.cluster_addr, self.non_voter, self.public_key
 
 
-def prove(secret: bytes, side: str, *claims: str | bool) -> str:
+def prove(secret: bytes, side: str, *claims: str | int) -> str:
     """Return the base64 HMAC with which ``side`` (``node`` or ``cluster``) authenticates its claims."""
     return encode(hmac.digest(secret, orjson.dumps(["caveau join 1", side, *claims]), "sha256"))
 
 
-def verify(proof: str, secret: bytes, side: str, *claims: str | bool) -> None:
+def verify(proof: str, secret: bytes, side: str, *claims: str | int) -> None:
     """Verify a proof in constant time. Raises InvalidRequest if it does not match."""
     if not hmac.compare_digest(proof.encode(), prove(secret, side, *claims).encode()):
         raise InvalidRequest("invalid answer given")

@@ -193,3 +193,9 @@ class GatedTransport:
 
     def can_send(self, node: str) -> bool:
         return self._inner.can_send(node)
+
+    def count_receipts(self, node: str) -> int | None:
+        return self._inner.count_receipts(node)
+
+    def reconnect(self, node: str) -> None:
+        self._inner.reconnect(node)

@@ -50,6 +50,8 @@ _RESTORE_REPLICATION_TIMEOUT_SECONDS = 5.0
 _RESTORE_POLL_INTERVAL_SECONDS = 0.005
 _QUORUM_TIMEOUT_SECONDS = 5.0
 _QUORUM_POLL_INTERVAL_SECONDS = 0.01
+_PROMOTION_TIMEOUT_SECONDS = 5.0
+_MAX_ACKNOWLEDGEMENT_AGE_SECONDS = 0.05  # a learner can just as well fail while its promotion is in transit
 _MAX_PROMOTION_LAG_ENTRIES = 1000
 
 
@@ -111,6 +113,10 @@ class Driver:
         """Recover the data on disk and start the node. A sole voter leads when this returns, and a removed node stays
         stopped. Raises StoreError if the data is damaged and no peer can repair it."""
         await self._supervisor.start()
+
+    def on_admitted(self, term: int, index: int) -> None:
+        """Name a committed entry that follows this new node's admission. Call this before it has any connection."""
+        self._supervisor.open_node_loop.on_admitted(term, index)
 
     def _create_node_loop(self, log: RaftLog) -> NodeLoop:
         """Create the ``NodeLoop`` for a recovered log."""
@@ -350,14 +356,30 @@ class Driver:
         """Add a node as a learner, regardless of ``server.voter``, or change the address of a member."""
         await self._change_configuration(membership.add_learner(server))
 
+    async def change_address(self, node_id: str, address: str) -> None:
+        """Record the address at which the caller has reached a member."""
+        await self._change_configuration(membership.change_address(node_id, address))
+
     async def promote(self, node_id: str) -> None:
-        """Make a learner a voter. Raises MembershipRefused only if it is far behind, because scripts promote a node
-        that has just joined. An automatic promotion should also wait for ``Peer.caught_up``."""
-        replication, log = self._raft.replication, self._raft.log
+        """Make a learner a voter, once it has just acknowledged entries and is not far behind. This waits
+        a few seconds, because scripts promote a node that has just joined. An automatic promotion should also wait for
+        ``Peer.caught_up``."""
+        raft, started_at = self._raft, self._clock()
+        replication = raft.replication
 
         def is_caught_up(learner: str) -> bool:
-            return replication.match_index(learner) + _MAX_PROMOTION_LAG_ENTRIES > log.last_index
+            progress = replication.progress[learner]
+            is_near = progress.match_index > max(raft.log.last_index - _MAX_PROMOTION_LAG_ENTRIES, INITIAL_INDEX)
+            is_recent = progress.advanced_at >= started_at - _MAX_ACKNOWLEDGEMENT_AGE_SECONDS
+            return is_near and is_recent and learner in replication.connected
 
+        if self.is_leader and node_id in replication.progress and not is_caught_up(node_id):
+            raft.send_heartbeats()
+        while self.is_leader and self._clock() < started_at + _PROMOTION_TIMEOUT_SECONDS:
+            member = replication.progress.get(node_id)
+            if member is None or member.voter or is_caught_up(node_id):
+                break
+            await asyncio.sleep(_QUORUM_POLL_INTERVAL_SECONDS)
         await self._change_configuration(membership.promote(node_id, is_caught_up))
 
     async def demote(self, node_id: str) -> None:

@@ -106,6 +106,7 @@ class NodeLoop:
             listener,
             send=transport.send,
             can_send=transport.can_send,
+            connections=transport,
             run_in_background=partial(self._run_in_background, storage.background_worker),
             run_copy=partial(self._run_in_background, storage.copy_worker),
             clock=clock,
@@ -158,6 +159,10 @@ class NodeLoop:
         """Queue ``callback`` for the start of the next cycle, and request that cycle."""
         self._inbox.append(callback)
         self._wakeup.set()
+
+    def on_admitted(self, term: int, index: int) -> None:
+        """Queue ``Election.on_admitted`` ahead of all messages that arrive from now on."""
+        self._call_next_cycle(partial(self.raft.election.on_admitted, term, index))
 
     # Receiver
 

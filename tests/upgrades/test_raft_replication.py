@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 import sys
 from itertools import count
 
@@ -71,5 +72,23 @@ async def test_entries_and_snapshots_are_replicated_in_both_directions(tmp_path)
             writer.cancel()
         for n in range(3):
             assert acknowledged <= set((await cluster.request_with_retries(n, "LIST", "lab/k"))["data"]["keys"])
+    finally:
+        await cluster.stop()
+
+
+async def test_an_emptied_voter_with_the_previous_release_rejoins(tmp_path):
+    cluster = MixedCluster(3, RelayNetwork(3, Link(), ServerCluster.services, plain=True), tmp_path / "cluster")
+    cluster.command = [sys.executable, "-m", "caveau"]
+    try:
+        await cluster.start()
+        leader = await cluster.wait_for_leader()
+        emptied = 1 if leader == 2 else 2
+        await cluster.request_with_retries(leader, "PUT", "lab/key", {"v": "x"})
+        await cluster.servers[emptied].stop()
+        shutil.rmtree(tmp_path / "cluster" / f"n{emptied}")
+        cluster.command = released.command(released.NEWEST)
+        await cluster.launch(emptied)
+        await cluster.unseal(emptied)
+        assert (await cluster.request_with_retries(emptied, "GET", "lab/key"))["data"] == {"v": "x"}
     finally:
         await cluster.stop()

@@ -11,11 +11,14 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from ..log.commands import EntryKind, decode_configuration
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
+from ..state_machine.base import INITIAL_INDEX
 from ..transport.messages import AppendEntries, AppendEntriesResponse, MatchIndexCheck
 from .outputs import Outbox
 from .progress import FollowerState, Progress
+from .stalls import Stalls
 from .timeouts import Timeouts
 
 _MAX_APPEND_BYTES = 64 << 10
@@ -30,12 +33,14 @@ class AppendSender:
         self,
         log: RaftLog,
         outbox: Outbox,
+        stalls: Stalls,
         timeouts: Timeouts,
         clock: Callable[[], float],
         announcement: Callable[[], tuple[int, int]],
     ) -> None:
         self._log = log
         self._outbox = outbox
+        self._stalls = stalls
         self._timeouts = timeouts
         self._clock = clock
         self._announcement = announcement
@@ -97,6 +102,7 @@ class AppendSender:
         if not progress.awaits_response:  # it waits behind nothing, so it replaces one heartbeat
             progress.heartbeat_at = now + self._timeouts.heartbeat
         progress.last_sent_at, progress.announced = now, self._announcement()
+        self._stalls.record_request(peer, now, sum(len(entry.command) for entry in entries))
         self._send(peer, prev_log_index, entries, leader_commit=progress.announced[0], sent_at=now)
 
     def _send(self, peer: str, prev_log_index: int, entries: list[Entry], leader_commit: int, sent_at: float) -> None:
@@ -125,6 +131,7 @@ class AppendSender:
         if response.sent_at < 0:
             return  # a bare heartbeat, which 0.5.0 rejects
         progress.confirmed_sent_at = max(progress.confirmed_sent_at, response.sent_at)
+        self._stalls.record_response(peer, response.sent_at)
         # After one request has failed, so do all that were pipelined behind it. If each of these rejections moved the
         # next index back, the backlog would be sent once for each. An acknowledgement is true however late it is.
         is_current, index = response.sent_at >= progress.reset_at, response.next_index - 1
@@ -146,4 +153,20 @@ class AppendSender:
         # conflict and repeats its suggestion, which is then followed exactly.
         if not (rejection.conflict and next_index == progress.next_index + 1):
             next_index = self.with_overlap(next_index)
-        self.probe(progress, max(progress.match_index + 1, next_index))
+        next_index = max(progress.match_index + 1, next_index)
+        if self._is_emptied_voter(peer, progress, rejection):
+            next_index = self._log.first_index  # which only a snapshot can supply
+        self.probe(progress, next_index)
+
+    def _is_emptied_voter(self, peer: str, progress: Progress, rejection: AppendEntriesResponse) -> bool:
+        """Return whether ``peer`` is an empty learner whose ID belongs to a voter somewhere in the log.
+
+        Halfway through that log, it would take itself for that voter, or even for the sole one, and could elect itself.
+        """
+        log = self._log
+        is_empty = rejection.next_index - 1 == log.first_index == INITIAL_INDEX
+        if progress.voter or not is_empty:
+            return False
+        changes = (entry for entry in log.entries if entry.command[0] == EntryKind.CONFIGURATION)
+        configurations = (decode_configuration(entry.command, entry.index) for entry in changes)
+        return any(voter.id == peer for configuration in configurations for voter in configuration.voters)

@@ -66,7 +66,7 @@ class Election:
         self.last_leader_contact: dict[str, float] = {}
         """When each current or former leader was last heard from."""
         self.min_candidate_log = 0, 0
-        """While this node's log is incomplete, the last term and index that a candidate's log must reach."""
+        """If this node is new or its log is incomplete, the last term and index that a candidate's log must reach."""
         self.started_at = 0.0
         """When this node last became a candidate."""
         self._pre_vote_term = 0  # 0: this node is not a pre-candidate
@@ -129,6 +129,18 @@ class Election:
             self.last_leader_contact[leader_id] = self._clock()
             if not self._received_timeout_now:  # the old leader's heartbeats must not delay a leadership transfer
                 self.reset_timer()
+
+    def stand_aside(self) -> None:
+        """Step down, and let the others campaign first. This node has the longest log, and would win again."""
+        self.become_follower(self.term)
+        self.deadline += self._timeouts.election + self._timeouts.jitter
+
+    def on_admitted(self, term: int, index: int) -> None:
+        """Serve only leaders and candidates that have the committed entry with this term and index, which follows this
+        new node's admission. Any other may count it as an earlier voter with the same ID, whose votes are forgotten."""
+        self.min_candidate_log = max(self.min_candidate_log, (term, index))
+        if term > self.term:
+            self.become_follower(term)
 
     def become_pre_candidate(self) -> None:
         """Forget the leader, reset the election timer, and send PreVote to the other voters. The term and the reported

@@ -131,7 +131,7 @@ class SnapshotSender:
             transfer = self._transfers.get(peer)
             if transfer is not None:
                 self._check_transfer(peer, transfer)
-            elif peer in replication.connected and self._may_copy():
+            elif peer in replication.connected and self._may_copy() and self._is_recent(peer, self._log.last_applied):
                 self._creating_for = peer
                 self._tasks.run_copy(self._create_snapshot, self._on_snapshot_created)
 
@@ -155,6 +155,11 @@ class SnapshotSender:
 
     def _may_copy(self) -> bool:
         return not (self._creating_for or self._state_machine.staging_index) and self._clock() >= self._next_copy_at
+
+    def _is_recent(self, peer: str, index: int) -> bool:
+        """Return whether a snapshot at ``index`` suits ``peer``. A learner needs the latest configuration, because an
+        earlier one may list its ID as a voter."""
+        return peer in self._election.other_voters or index >= self._log.configuration.index
 
     def _is_needed(self, peer: str) -> bool:
         """Return whether this node leads, is not damaged itself, and ``peer`` lags too far behind or is damaged."""
@@ -184,7 +189,8 @@ class SnapshotSender:
             return
         # If a restore began before the copy was taken, the follower would skip the entries with its first chunks.
         misses_staged_data = 0 < self._state_machine.staging_index <= source.index
-        if misses_staged_data or not self._is_needed(peer) or peer not in self._replication.connected:
+        is_usable = not misses_staged_data and self._is_recent(peer, source.index)
+        if not (is_usable and self._is_needed(peer) and peer in self._replication.connected):
             self._close_source(source)
             return
         self._last_transfer_id += 1
@@ -209,6 +215,7 @@ class SnapshotSender:
             self._send_chunk(peer, transfer)
         else:
             transfer.sent_at, transfer.retry_at = self._clock(), inf
+            self._replication.stalls.record_request(peer, transfer.sent_at, len(request.data))
             self._outbox.send_now(peer, request)
 
     def handle_install_snapshot_response(self, peer: str, response: InstallSnapshotResponse) -> None:
@@ -219,6 +226,7 @@ class SnapshotSender:
             return
         if response.next_offset == transfer.offset:
             return  # a duplicate: that chunk is on its way, and a second copy would double all later ones too
+        self._replication.stalls.record_response(peer, transfer.sent_at)
         if response.next_offset < transfer.source.size_bytes:
             transfer.offset, transfer.retains_log_until = response.next_offset, inf
             transfer.resize_chunks(self._clock(), progress.min_round_trip_seconds)

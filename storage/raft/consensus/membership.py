@@ -32,6 +32,15 @@ def add_learner(server: Server) -> ConfigurationChange:
     return change
 
 
+def change_address(node_id: str, address: str) -> ConfigurationChange:
+    """Return the change that moves a member. Another may still be listed at ``address``, if the two have swapped."""
+
+    def change(configuration: Configuration) -> tuple[Server, ...]:
+        return _replace_server(configuration, replace(_require_member(configuration, node_id), address=address))
+
+    return change
+
+
 def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationChange:
     """Return the change that makes a learner a voter, provided that it has caught up by then."""
 
@@ -40,7 +49,10 @@ def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationC
         if server.voter:
             raise MembershipRefused(f"node {node_id} is already a voter")
         if not is_caught_up(node_id):
-            raise MembershipRefused(f"node {node_id} has not caught up with the log yet: try again later")
+            raise MembershipRefused(
+                f"node {node_id} has not caught up with the log yet: try again later, and check that it is unsealed "
+                f"and that the leader can reach it at {server.address}"
+            )
         return _replace_server(configuration, replace(server, voter=True))
 
     return change

@@ -26,6 +26,7 @@ from ..log import commands
 from ..log.raft_log import RaftLog
 from ..state_machine.base import StateMachine, Update, to_updates
 from ..transport import messages
+from ..transport.base import Connections
 from ..transport.messages import AppendEntries, AppendEntriesResponse, Message, ReadIndex, ReadIndexResponse
 from .compaction import MAX_TRAILING_ENTRIES, Compaction
 from .damage import Damage
@@ -39,6 +40,7 @@ from .pysyncobj_adapter import PySyncObjAdapter
 from .read_index import Reads
 from .reasons import Reason
 from .replication import Replication
+from .stalls import Stalls
 from .timeouts import Timeouts
 
 _log = logging.getLogger(__name__)
@@ -91,6 +93,7 @@ class Raft:
         *,
         send: Callable[[str, Message], None],
         can_send: Callable[[str], bool],
+        connections: Connections,
         run_in_background: BackgroundRunner,
         run_copy: BackgroundRunner | None = None,
         clock: Callable[[], float],
@@ -98,8 +101,8 @@ class Raft:
         timeouts: Timeouts,
         max_trailing_entries: int = MAX_TRAILING_ENTRIES,
     ) -> None:
-        """``send`` and ``can_send`` are the ``Transport``'s. For the runners, see ``DiskTasks``. ``clock`` returns
-        seconds, and ``random`` a number from 0 to 1."""
+        """``send``, ``can_send`` and ``connections`` are the ``Transport``'s. For the runners, see ``DiskTasks``.
+        ``clock`` returns seconds, and ``random`` a number from 0 to 1."""
         self.node_id = node_id
         self.log = log
         self.timeouts = timeouts
@@ -113,8 +116,9 @@ class Raft:
         self.election = election = self.election_class(
             node_id, log, adapter, damage, outbox, timeouts, clock, random, self._on_elected
         )
+        self._stalls = stalls = Stalls(connections, timeouts, clock)
         self.replication = replication = self.replication_class(
-            node_id, log, adapter, election, outbox, timeouts, can_send, clock
+            node_id, log, adapter, election, outbox, stalls, timeouts, can_send, clock
         )
         self.proposals = Proposals(log, election, replication, clock)
         self.reads = Reads(log, election, replication, outbox, clock, random)
@@ -196,6 +200,7 @@ class Raft:
         RemovedFromCluster if this node must stop.
         """
         was_leader = self.is_leader
+        self._stalls.record_contact(sender)
         if not self.recovery.ignores(message):
             if self._check_term(sender, message):
                 self._handlers[type(message)](sender, message)
@@ -286,6 +291,7 @@ class Raft:
         """Extend the election and CheckQuorum deadlines by a time during which this process did not run, and so could
         not hear from other nodes."""
         self.election.deadline += seconds
+        self._stalls.discount_pause(seconds)
         for progress in self.replication.progress.values():
             progress.last_contact = min(progress.last_contact + seconds, self.clock())
 
@@ -340,6 +346,9 @@ class Raft:
             self.replication.check_quorum()
         else:
             self.election.tick(has_connections=bool(self.replication.connected))
+        # Followers exchange nothing, so only unanswered pre-votes reveal that a connection between two is dead.
+        awaited = self.election.other_voters if self.election.leader_id is None and self.election.is_voter else ()
+        self._stalls.tick(filter(self.replication.connected.__contains__, awaited))
         committed = self.replication.take_committed()
         if self.is_leader:
             self.replication.send_heartbeats(only_if_due=True)
@@ -376,7 +385,8 @@ class Raft:
         if self.is_leader:
             interval = self.timeouts.heartbeat / 2 if self.replication.progress else 1.0
             return min(self.clock() + interval, self.replication.commit_broadcast_at)
-        return min(max(self.election.deadline, self.clock()) + 0.001, self.damage.next_deadline())
+        deadline = min(self.election.deadline, self._stalls.next_deadline)
+        return min(max(deadline, self.clock()) + 0.001, self.damage.next_deadline())
 
     def _on_log_durable(self) -> None:
         """Record the duration of the last flush, and send the messages that waited for it."""

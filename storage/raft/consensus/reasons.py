@@ -32,6 +32,7 @@ class Reason(Enum):
     # Why a leader steps down, or lets another node take over
     HIGHER_TERM = auto()
     NO_QUORUM = auto()
+    REPLICATION_STALLED = auto()
     DISK_STALLED = auto()
     # Why a leader in the lab does not step down
     QUORUM_NOT_CHECKED = auto()

@@ -9,7 +9,8 @@ Beyond figure 2:
   that the follower already has, and the follower compares the contents.
 - Each response renews the follower's commitment to vote for no other node (see ``election``). While that holds for a
   quorum, the leader has a lease (dissertation §6.4.1).
-- A leader that does not hear from a quorum steps down (CheckQuorum, dissertation §6.2).
+- A leader that does not hear from a quorum steps down (CheckQuorum, dissertation §6.2). So does one whose entries do
+  not reach a quorum although its heartbeats do (see ``stalls``).
 """
 
 from __future__ import annotations
@@ -22,13 +23,14 @@ from typing import TypeVar
 from ..interface import FollowerTrace, Role
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
-from ..transport.messages import AppendEntries, AppendEntriesResponse
+from ..transport.messages import AppendEntries, AppendEntriesResponse, TimeoutNow
 from .append_sender import AppendSender
 from .election import Election, LogDiverged
 from .outputs import Outbox
 from .progress import FollowerState, Progress
 from .pysyncobj_adapter import PySyncObjAdapter
 from .reasons import Reason
+from .stalls import Stalls
 from .timeouts import Timeouts
 
 _log = logging.getLogger(__name__)
@@ -52,6 +54,7 @@ class Replication:
         adapter: PySyncObjAdapter,
         election: Election,
         outbox: Outbox,
+        stalls: Stalls,
         timeouts: Timeouts,
         can_send: Callable[[str], bool],
         clock: Callable[[], float],
@@ -61,10 +64,11 @@ class Replication:
         self._adapter = adapter
         self._election = election
         self._outbox = outbox
+        self.stalls = stalls
         self._timeouts = timeouts
         self._can_send = can_send
         self._clock = clock
-        self._sender = AppendSender(log, outbox, timeouts, clock, lambda: (self.commit_index, self.read_round))
+        self._sender = AppendSender(log, outbox, stalls, timeouts, clock, lambda: (self.commit_index, self.read_round))
         self.progress: dict[str, Progress] = {}
         """For each other member, including learners."""
         self.connected: set[str] = set()
@@ -124,6 +128,7 @@ class Replication:
             after_match = self._sender.with_overlap(progress.match_index + 1)
             self._sender.probe(progress, after_match if progress.match_index else progress.next_index)
             progress.min_round_trip_seconds = inf  # the next connection may take another route
+        self.stalls.reset(peer)
         if connected:
             self.connected.add(peer)
             self.needs_broadcast = True
@@ -140,6 +145,8 @@ class Replication:
         self.progress = {
             peer: self._new_progress(progress.voter, no_op_index) for peer, progress in self.progress.items()
         }
+        for peer in self.progress:
+            self.stalls.reset(peer)
         # The timeouts adapt only when responses arrive. If a round trip takes longer than the initial timeout, a new
         # leader would step down before its first response, and the cluster would never commit. The election has just
         # taken one round trip to a quorum, so CheckQuorum starts to count only after that much time.
@@ -168,12 +175,21 @@ class Replication:
             self.commit_index = quorum_index
 
     def check_quorum(self) -> None:
-        """Step down if no quorum has responded recently, so that clients do not wait for a partitioned leader."""
-        election, cutoff = self._election, self._clock() - self._timeouts.check_quorum
+        """Step down unless a quorum has responded recently and receives entries, so that clients do not wait for a
+        leader that cannot commit. Replace the connections that have stalled."""
+        election, timeouts = self._election, self._timeouts
+        cutoff = self._clock() - timeouts.check_quorum
         if cutoff < self._first_response_due_at:
             return
-        if not election.is_quorum(len(election.other_voters) - len(self.silent_voters(cutoff))):
+        responding = set(election.other_voters).difference(self.silent_voters(cutoff))
+        stalled = [peer for peer in self.progress if self.stalls.is_stalled(peer, timeouts.check_quorum)]
+        if not election.is_quorum(len(responding)):
             self._on_quorum_lost()
+        elif not election.is_quorum(len(responding.difference(stalled))):
+            self._on_quorum_stalled(sorted(responding.intersection(stalled)), sorted(responding))
+        for peer in stalled:
+            if peer in self.connected and self.stalls.is_stalled(peer, timeouts.max_stream_stall):
+                self.stalls.reconnect(peer)
 
     def silent_voters(self, since: float) -> list[str]:
         """Return the voters that have not responded after the time ``since``."""
@@ -185,6 +201,14 @@ class Replication:
         _log.warning("stepping down as the leader: quorum lost, no response from %s for %.1f s", silent, seconds)
         self._outbox.explain(Reason.NO_QUORUM)
         self._election.become_follower(self._election.term)
+
+    def _on_quorum_stalled(self, stalled: list[str], responding: list[str]) -> None:
+        _log.warning("stepping down as the leader: heartbeats reach %s, but entries do not", ", ".join(stalled))
+        self._outbox.explain(Reason.REPLICATION_STALLED, stalled[0])
+        self._election.stand_aside()
+        # The followers have just renewed the lease, which this node no longer uses. Small messages still reach them.
+        self._outbox.send_now(max(responding, key=self.match_index), TimeoutNow(self._election.term))
+        self.stalls.reconnect_after_election(stalled)
 
     @property
     def quorum_index(self) -> int:
@@ -273,6 +297,7 @@ class Replication:
         """Forget which entries ``peer`` has acknowledged, because it may have lost them."""
         if (progress := self.progress.get(peer)) is not None:
             progress.match_index = 0
+            self.stalls.reset(peer)  # it ignores requests while it queries the voters
             self._sender.probe(progress, self._log.last_index + 1)
 
     def is_caught_up(self, peer: str) -> bool:

@@ -14,6 +14,7 @@ _MAX_ELECTION_SECONDS = 10.0
 _LEASE_SECONDS = 0.5
 _HEARTBEAT_SECONDS = 0.1
 _MAX_DISK_STALL_SECONDS = 4.0
+_RECONNECT_SECONDS = 4.0
 _ROUND_TRIPS_PER_ELECTION_TIMEOUT = 8
 
 
@@ -61,6 +62,10 @@ class Timeouts:
         self.heartbeat = _HEARTBEAT_SECONDS * multiplier
         self.max_disk_stall = _MAX_DISK_STALL_SECONDS * multiplier
         """A leader that waits longer for its disk stops sending heartbeats, so that another node takes over."""
+        self.reconnect = _RECONNECT_SECONDS * max(multiplier, 1)
+        """How long a node without a leader keeps a silent connection, beyond one election timeout."""
+        self.max_stream_stall = _MAX_ELECTION_SECONDS * max(multiplier, 1)
+        """How long a leader keeps a stalled connection that it does not need for a quorum."""
 
     @property
     def check_quorum(self) -> float:
@@ -114,14 +119,13 @@ class Timeouts:
         self._round_trips.pop(peer, None)
 
     def _update_election_timeout(self) -> None:
-        """Derive the election timeout from the fastest quorum, this node's disk and the leader's timeout. Neither a
-        commit nor an election waits for the other members, so they must not delay a failover."""
-        timeouts = {
-            node: _ROUND_TRIPS_PER_ELECTION_TIMEOUT * smoothed + 4 * deviation
+        """Derive the election timeout from the slowest connected voter, this node's disk and the leader's timeout.
+
+        The fastest quorum would not do: under packet loss, it is whichever voters have been lucky for a moment.
+        """
+        measured = (
+            _ROUND_TRIPS_PER_ELECTION_TIMEOUT * smoothed + 4 * deviation
             for node, (smoothed, deviation) in self._round_trips.items()
-        }
-        is_voter = self._is_voter
-        own_disk = (seconds for node, seconds in timeouts.items() if node not in is_voter)
-        voters = sorted(seconds for node, seconds in timeouts.items() if is_voter.get(node))
-        quorum = voters[: (sum(is_voter.values()) + 1) // 2]
-        self.election = self.limit(max(self._min_election, self._leader_timeout, *own_disk, *quorum))
+            if self._is_voter.get(node, True)  # this node's disk is not among the peers
+        )
+        self.election = self.limit(max(self._min_election, self._leader_timeout, *measured))

@@ -8,6 +8,9 @@ from typing import Protocol
 from ..interface import Server
 from .messages import AppendEntries, InstallSnapshot, Message
 
+TLS_RECORD_BYTES = 16 << 10
+"""A peer cannot read any part of a record before all of it has arrived."""
+
 
 def is_on_replication_stream(message: Message) -> bool:
     """Return whether a message carries entries or a snapshot, or must stay in order with those that do."""
@@ -24,7 +27,18 @@ class Receiver(Protocol):
         """Handle the opening of the first connection to ``peer``, or the loss of the last one."""
 
 
-class Transport(Protocol):
+class Connections(Protocol):
+    """The part of a ``Transport`` through which a node finds and replaces stalled connections."""
+
+    def count_receipts(self, peer: str) -> int | None:
+        """Return a number that changes while a large message is arriving at ``peer``, or None if it does not report
+        that, like releases up to 0.6.0."""
+
+    def reconnect(self, peer: str) -> None:
+        """Close the connections to ``peer``, report them as lost, and open new ones."""
+
+
+class Transport(Connections, Protocol):
     """Delivers the messages to a peer intact and at most once, or else reports the connection as lost.
 
     The replication stream is delivered in order. The other messages, such as heartbeats and votes, do not wait for it.
@@ -58,5 +72,9 @@ class NullTransport:
 
     def can_send(self, peer: str) -> bool:
         return False
+
+    def count_receipts(self, peer: str) -> int | None: ...
+
+    def reconnect(self, peer: str) -> None: ...
 
     async def close(self) -> None: ...

@@ -12,7 +12,7 @@ import msgpack
 
 from ..log.wal import Entry
 from . import messages
-from .messages import AppendEntries, Message
+from .messages import AppendEntries, Frame
 
 MAX_MESSAGE_BYTES = 64 << 20
 
@@ -24,7 +24,7 @@ class MalformedMessage(ValueError):
 class _WireFormat:
     """The wire format of one message class."""
 
-    def __init__(self, message_class: type[Message], wire_type: str, /, **wire_names: str) -> None:
+    def __init__(self, message_class: type[Frame], wire_type: str, /, **wire_names: str) -> None:
         """``wire_names`` maps each attribute to its key on the wire, in the order in which they are sent."""
         self.message_class = message_class
         self.wire_type = wire_type
@@ -34,14 +34,14 @@ class _WireFormat:
             for attribute, annotation in get_type_hints(message_class).items()
         ]
 
-    def to_map(self, message: Message) -> dict[str, object]:
+    def to_map(self, message: Frame) -> dict[str, object]:
         """Convert a message to the map that is sent."""
         wire_map: dict[str, object] = {"type": self.wire_type}
         for attribute, wire_name in self._wire_names:
             wire_map[wire_name] = getattr(message, attribute)
         return wire_map
 
-    def from_map(self, wire_map: dict[str, Any]) -> Message:
+    def from_map(self, wire_map: dict[str, Any]) -> Frame:
         """Build the message, ignoring unknown keys. Raises MalformedMessage if a field is missing, has another type or
         is a negative integer."""
         values: list[Any] = []
@@ -124,18 +124,20 @@ _FORMATS = (
         configuration="members",
         previous_configuration="previous_members",
     ),
+    _WireFormat(messages.Greeting, "greeting", address="address"),
+    _WireFormat(messages.Receipt, "receipt"),
 )
 _BY_CLASS = {wire_format.message_class: wire_format for wire_format in _FORMATS}
 _BY_WIRE_TYPE = {wire_format.wire_type: wire_format for wire_format in _FORMATS}
 
 
-def encode(message: Message) -> bytes:
+def encode(message: Frame) -> bytes:
     """Serialize a Raft message as a msgpack map for sending to another node."""
     data: bytes = msgpack.packb(_BY_CLASS[type(message)].to_map(message))
     return data
 
 
-def decode(data: bytes) -> Message | None:
+def decode(data: bytes) -> Frame | None:
     """Parse and validate a message. Returns None for a type that this version does not know. Raises
     MalformedMessage."""
     try:

@@ -221,3 +221,21 @@ Message = (
     | RecoveryRequest
     | RecoveryResponse
 )
+
+
+# Between transports, which do not pass these on. Releases up to 0.6.0 neither send nor read them.
+
+
+@record_class(frozen=True, slots=True)
+class Greeting:
+    """The first frame on a connection. ``address`` is the ``host:port`` that the sender advertises, if any."""
+
+    address: str
+
+
+@record_class(frozen=True, slots=True)
+class Receipt:
+    """Reports that another part of a large message has arrived."""
+
+
+Frame = Message | Greeting | Receipt

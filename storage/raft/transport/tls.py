@@ -6,6 +6,7 @@ have opened. A new node that does not know any members yet can therefore still r
 
 The oldest connection carries the replication stream, and the newest one all other messages, so that a heartbeat or a
 vote never waits behind data. A node accepts any message on any connection, so the two sides need not agree on this.
+A peer that opens another connection later has lost the earlier ones, so the new one supersedes them.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import logging
 import socket
 import ssl
 from collections.abc import Callable, Mapping, Sequence
+from math import inf
 from typing import Any, cast
 
 from ....framework.backoff import Backoff
@@ -22,7 +24,7 @@ from ....framework.clients.dialing import connect_tls
 from ..interface import Server
 from .base import Receiver, is_on_replication_stream
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
-from .messages import Message
+from .messages import Frame, Greeting, Message, Receipt
 
 _log = logging.getLogger(__name__)
 
@@ -35,6 +37,9 @@ _TCP_USER_TIMEOUT_MILLISECONDS = 10_000
 _MAX_SEND_BUFFER_BYTES = 8 << 20  # per peer
 _LENGTH_PREFIX_BYTES = 4
 _CONNECTIONS_PER_PEER = 2
+_RECEIPT_INTERVAL_SECONDS = 0.1
+_MIN_RECEIPT_BYTES = 1024  # so that a fragment of a heartbeat does not count as progress of the replication stream
+_MAX_ADDRESS_LENGTH = 300
 _TCP_KEEPALIVE_IDLE_SECONDS, _TCP_KEEPALIVE_INTERVAL_SECONDS = 2, 1
 """Linux counts the idle time towards the user timeout. Unless several probes fit into the rest of it, one lost packet
 closes the connection, and with it all others to that peer."""
@@ -76,8 +81,17 @@ class PeerConnection(asyncio.Protocol):
         self._expected_peer = expected_peer
         self._buffer = bytearray()
         self._transport: asyncio.Transport | None = None
+        self._loop = asyncio.get_running_loop()
+        self._next_receipt_at = -inf
         self.peer = ""
-        self.lost = asyncio.get_running_loop().create_future()
+        self.greeting: Greeting | None = None
+        self.receipts = 0
+        self.opened_at = inf
+        self.lost = self._loop.create_future()
+
+    @property
+    def is_inbound(self) -> bool:
+        return self._expected_peer is None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Register the connection, or abort it if the peer's identity or ALPN protocol is not the expected one."""
@@ -98,7 +112,8 @@ class PeerConnection(asyncio.Protocol):
             return
         set_tcp_user_timeout(stream)
         _enable_tcp_keepalive(stream)
-        self._transport, self.peer = stream, peer
+        self._transport, self.peer, self.opened_at = stream, peer, self._loop.time()
+        self.send(encode(Greeting(self._owner.address)))
         self._owner.register(self)
 
     def data_received(self, data: bytes) -> None:
@@ -115,15 +130,26 @@ class PeerConnection(asyncio.Protocol):
                 end = offset + _LENGTH_PREFIX_BYTES + length
                 if len(buffer) < end:
                     break
-                message = decode(bytes(memoryview(buffer)[offset + _LENGTH_PREFIX_BYTES : end]))
-                if message is not None:
-                    self._owner.receiver.on_message(self.peer, message)
+                self._handle_frame(decode(bytes(memoryview(buffer)[offset + _LENGTH_PREFIX_BYTES : end])))
                 offset = end
         except MalformedMessage as error:
             _log.error("node %s sent a malformed message: %s", self.peer, error)
             self.close()
             return
         del buffer[:offset]
+        if len(buffer) >= _MIN_RECEIPT_BYTES and (now := self._loop.time()) >= self._next_receipt_at:
+            self._next_receipt_at = now + _RECEIPT_INTERVAL_SECONDS
+            self.send(encode(Receipt()))
+
+    def _handle_frame(self, frame: Frame | None) -> None:
+        if isinstance(frame, Receipt):
+            self.receipts += 1
+        elif isinstance(frame, Greeting):
+            if len(frame.address) > _MAX_ADDRESS_LENGTH or not frame.address.isprintable():
+                raise MalformedMessage("invalid address in the greeting")
+            self.greeting = frame
+        elif frame is not None:
+            self._owner.receiver.on_message(self.peer, frame)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Unregister the connection, and resolve ``lost``. Idempotent."""
@@ -174,6 +200,8 @@ class TlsTransport:
                 raise ValueError("nodes must use mutual TLS")
             context.set_alpn_protocols([ALPN])
         self.identify = identify
+        self.address = ""
+        """The ``host:port`` that this node advertises on new connections."""
         self._client, self._server = client, server
         self._listen = listen
         self._listener: asyncio.Server | None = None
@@ -203,7 +231,7 @@ class TlsTransport:
         return PeerConnection(self, None)
 
     def set_peers(self, peers: Sequence[Server]) -> None:
-        """Start to dial new peers, and disconnect from those that were removed or have a new address."""
+        """Start to dial new peers and new addresses, and disconnect from the peers that were removed."""
         self._peers = peers
         if not self.started:
             return
@@ -212,6 +240,7 @@ class TlsTransport:
             if addresses.get(peer) != address:
                 task.cancel()
                 del self._dialing[peer]
+            if peer not in addresses:
                 for connection in self._connections.get(peer, ()):
                     connection.close()
         for peer, address in addresses.items():
@@ -228,6 +257,20 @@ class TlsTransport:
         """Return whether ``peer`` is connected and its send buffer is below the limit."""
         connections = self._connections.get(peer)
         return connections is not None and connections[-1].buffered_bytes < _MAX_SEND_BUFFER_BYTES
+
+    def count_receipts(self, peer: str) -> int | None:
+        connections = self._connections.get(peer)
+        return connections[0].receipts if connections and connections[0].greeting else None
+
+    def advertised_address(self, peer: str) -> str:
+        """Return the address that a connected peer claims to have, or "" if it has named none."""
+        connections = self._connections.get(peer)
+        return connections[0].greeting.address if connections and connections[0].greeting else ""
+
+    def reconnect(self, peer: str) -> None:
+        if connections := self._connections.get(peer):
+            connections[0].close()
+            self.unregister(connections[0])
 
     async def close(self) -> None:
         """Stop listening and dialing, abort all connections, and wait until they are closed."""
@@ -248,6 +291,12 @@ class TlsTransport:
 
     def register(self, connection: PeerConnection) -> None:
         """Add an authenticated connection, and notify the receiver if it is the first one to its peer."""
+        # A peer dials only while it lacks a connection. If this node has had enough for longer than a handshake can
+        # take, the two did not just dial at the same time: the peer's ends are gone, and no reset has arrived here.
+        cutoff = connection.opened_at - _CONNECT_TIMEOUT_SECONDS
+        established = sum(other.opened_at < cutoff for other in self._connections.get(connection.peer, ()))
+        if connection.is_inbound and established >= _CONNECTIONS_PER_PEER:
+            self.reconnect(connection.peer)
         connections = self._connections.setdefault(connection.peer, [])
         connections.append(connection)
         if len(connections) == 1:

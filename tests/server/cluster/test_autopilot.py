@@ -6,6 +6,7 @@ import orjson
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest
+from caveau.server.cluster.addresses import MemberAddresses
 from caveau.server.cluster.admission import NODE_PREFIX
 from caveau.server.cluster.autopilot import Autopilot, AutopilotSettings
 from caveau.server.cluster.cluster import Cluster as RealCluster
@@ -38,7 +39,7 @@ class Cluster:
         self.clock = FakeClock()
         self.stored: dict[str, bytes] = {}
         self.removed: list[str] = []
-        self.autopilot = Autopilot(self)  # type: ignore[arg-type]
+        self.autopilot = Autopilot(self, MemberAddresses(self))  # type: ignore[arg-type]
 
     async def read(self, key: str) -> bytes | None:
         return self.stored.get(key)

@@ -217,7 +217,7 @@ async def test_the_number_of_unanswered_challenges_is_limited(tmp_path):
         assert ids(a) == ["a", "b"]
 
 
-async def test_a_voter_that_lost_its_disk_cannot_rejoin_with_the_same_id(tmp_path):
+async def test_a_new_node_cannot_take_the_id_of_a_voter(tmp_path):
     async with cluster(tmp_path, "a", "b") as ((a, _), key):
         async with members(tmp_path / "again", "b") as (other,):
             await other.join(a)

@@ -170,8 +170,9 @@ async def test_an_operator_can_promote_a_node_that_has_only_just_joined(tmp_path
     async with cluster(tmp_path, "a", "b", long_timeouts=True) as two:
         leader = two.nodes["a"]
         await leader.add(Server("c", two.address("c")))
-        await leader.promote("c")
+        promotion = asyncio.create_task(leader.promote("c"))
         await (late := await two.create_node("c")).open()
+        await promotion
         await eventually(lambda: len(late.status.configuration.voters) == 3)
 
 

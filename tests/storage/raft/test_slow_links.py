@@ -54,12 +54,11 @@ STORIES = {
         at 14s: end
         expect wait < 1s
     """,
-    "a distant node does not delay a failover": """
-        nodes = 5
-        rtt n5 = 1s
-        at 2s for 5s: pause n1
-        at 10s: end
-        expect leaderless < 2s
+    "a value that takes half a minute is not a stall": """
+        bandwidth = 100kbit/s
+        at 0s for 1s: writers = 1 of 400KB every 5s
+        at 45s: end
+        expect elections = 0
     """,
 }
 

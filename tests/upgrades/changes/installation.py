@@ -50,6 +50,11 @@ class Installation:
             until(lambda: api.accepts(self.token), problem=server.log.read_text)
             yield api
 
+    @contextlib.contextmanager
+    def uninitialized(self) -> Iterator[Api]:
+        with server_at(self.home, self._release.command, self._config, self._port) as server:
+            yield Api(server)
+
     def start_once(self, stop_at: str = STARTED) -> tuple[bool, str]:
         """Run the server until it exits or prints ``stop_at``. Return whether it was still running, and its output."""
         self.config_file.write_text(self._config.replace("$PORT", str(self._port)).replace("$HOME", str(self.home)))

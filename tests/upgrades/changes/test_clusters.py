@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from caveau.tests.support.peers import REFUSING_ADDRESS
-from caveau.tests.support.released import V0_2
+from caveau.tests.support.released import V0_2, V0_6
 from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
@@ -48,6 +48,61 @@ def test_a_node_without_a_quorum_still_serves_what_needs_no_token(standby):
     assert api.call("GET", "sys/loggers").ok
     cut_off()
     assert api.require("GET", "sys/seal-status", token="").body["sealed"] is False
+
+
+@pytest.fixture
+def non_voter(release, tmp_path):
+    """An active node, a non-voter that has caught up, and a function that joins its ID again with a join token."""
+    storage = 'storage "raft" {\n path = "$HOME/data"\n node_id = "b"\n}'
+    with contextlib.ExitStack() as stack:
+        active = stack.enter_context(Installation(release, tmp_path / "a", RAFT).running())
+
+        def join(folder):
+            node = stack.enter_context(Installation(release, tmp_path / folder, storage).uninitialized())
+            token = active.write("sys/storage/raft/join-token").data["join_token"]
+            body = {"leader_api_addr": active.server.address, "join_token": token, "non_voter": True}
+            return node, node.call("POST", "sys/storage/raft/join", body)
+
+        first, _ = join("b")
+        until(lambda: first.accepts(active.server.token))
+        yield active, first, lambda: join("again")[1]
+
+
+def kill_non_voter(active, node):
+    os.kill(node.server.pid, signal.SIGKILL)
+    until(lambda: active.read("sys/storage/raft/autopilot/state")["servers"]["b"]["node_status"] == "left")
+
+
+@compared_with(V0_6)
+def test_a_join_token_does_not_evict_a_running_non_voter(release, non_voter):
+    reply = non_voter[2]()
+    with release.fixed():
+        assert not reply.ok
+
+
+@compared_with(V0_6)
+def test_a_join_token_replaces_a_stopped_non_voter(non_voter):
+    active, node, join_again = non_voter
+    kill_non_voter(active, node)
+    assert join_again().ok
+
+
+@compared_with(V0_6)
+def test_promoting_a_stopped_node_does_not_end_the_cluster(release, non_voter):
+    active, node, _ = non_voter
+    kill_non_voter(active, node)
+    active.call("POST", "sys/storage/raft/promote", {"server_id": "b"})
+    reply = active.call("POST", "auth/token/create")
+    with release.fixed():
+        assert reply.ok
+
+
+@compared_with(V0_6)
+def test_a_node_can_be_promoted_immediately_after_it_has_joined(non_voter):
+    active, node, join_again = non_voter
+    kill_non_voter(active, node)
+    join_again()
+    assert active.call("POST", "sys/storage/raft/promote", {"server_id": "b"}).ok
 
 
 def wait_for_health_to_settle(api):

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.lab.simulation.machine import State
 from caveau.storage.raft.consensus.proposals import Proposal
@@ -35,6 +37,7 @@ class Node:
         self.disk, self.state_machine = SimulatedDisk(), State(configuration)
         self.sent = []
         self.congested = set()
+        self.receipts, self.reconnected = {}, []
         self.restart()
         for server in configuration.servers[1:]:
             self.raft.on_connection_change(server.id, True)
@@ -54,6 +57,7 @@ class Node:
             self.listener,
             send=lambda peer, message: self.sent.append((peer, message)),
             can_send=lambda peer: peer not in self.congested,
+            connections=SimpleNamespace(count_receipts=self.receipts.get, reconnect=self.reconnected.append),
             run_in_background=lambda task, callback: self.background.append((task, callback)),
             clock=lambda: self.now,
             random=lambda: self.random,

@@ -37,6 +37,7 @@ def leader():
 @pytest.mark.parametrize(("change", "expected"), [
     (membership.add_learner(Server("d", "d")), make_configuration("ab", learners="cd").servers),
     (membership.add_learner(Server("b", "moved")), (Server("a", "a"), Server("b", "moved"), Server("c", "c", False))),
+    (membership.change_address("c", "b"), (Server("a", "a"), Server("b", "b"), Server("c", "b", voter=False))),
     (membership.promote("c", lambda _: True), make_configuration("abc").servers),
     (membership.demote("b", "a"), make_configuration("a", learners="bc").servers),
     (membership.remove("b", "a"), make_configuration("a", learners="c").servers),
@@ -48,6 +49,7 @@ def test_a_change_affects_one_node(change, expected):
 
 @pytest.mark.parametrize(("change", "problem"), [
     (membership.add_learner(Server("d", "b")), "b is the address of node b"),
+    (membership.change_address("z", "z"), "node z is not a member"),
     (membership.promote("z", lambda _: True), "node z is not a member"),
     (membership.promote("b", lambda _: True), "node b is already a voter"),
     (membership.promote("c", lambda _: False), "node c has not caught up"),

@@ -424,3 +424,14 @@ def test_a_follower_accepts_an_append_whose_known_entries_span_terms(last):
     node = follower()
     node.receive_append(*(entry(index) for index in range(2, last + 1)), prev=1, prev_term=0, term=1)
     assert append_responses(node.run_cycle()) == [(last + 1, True)]
+
+
+@pytest.mark.parametrize("sign", [1, -1], ids=["request in order", "bare heartbeat"])
+def test_a_late_response_does_not_extend_the_lease(sign):
+    node = established_leader()
+    node.now = sent_at = node.now + 0.2
+    node.now += 0.3
+    node.receive_response("b", 1, sent_at=sign * sent_at)
+    assert node.raft.reads.has_lease
+    node.now = sent_at + node.timeouts.lease  # from now on, the follower may vote for another node
+    assert not node.raft.reads.has_lease

@@ -74,13 +74,13 @@ def test_a_fixed_range_for_an_experiment_does_not_adapt() -> None:
     assert (timeouts.election, timeouts.jitter) == pytest.approx((0.15, 0.005))
 
 
-def test_the_timeout_follows_the_fastest_quorum() -> None:
+def test_the_timeout_follows_the_slowest_voter() -> None:
     timeouts = Timeouts()
     timeouts.set_peers({"b": True, "c": True, "learner": False})
     for peer, seconds in {"b": 0.1, "c": 0.5, "learner": 0.9}.items():
         timeouts.record_round_trip(peer, seconds)
-    assert timeouts.election == pytest.approx(0.95)
-    timeouts.set_peers({"c": True})
     assert timeouts.election == pytest.approx(4.75)
+    timeouts.set_peers({"b": True, "c": False})
+    assert timeouts.election == pytest.approx(0.95)
     timeouts.set_peers({})
     assert timeouts.election == 0.8

@@ -56,6 +56,8 @@ WIRE_FORMATS = [
         messages.InstallSnapshotResponse(term=3, transfer_id=1, next_offset=99),
         {"type": "snapshot_ack", "term": 3, "number": 1, "offset": 99},
     ),
+    (messages.Greeting(address="host:8201"), {"type": "greeting", "address": "host:8201"}),
+    (messages.Receipt(), {"type": "receipt"}),
     (messages.ReadIndex(request_id=7), {"type": "read_index", "id": 7}),
     (messages.ReadIndexResponse(request_id=7, index=8), {"type": "read_answer", "id": 7, "index": 8}),
     (messages.NodeRemoved(configuration_index=4), {"type": "removed", "index": 4}),
@@ -79,7 +81,7 @@ EVERY_MESSAGE = pytest.mark.parametrize(
 
 
 def test_every_message_type_has_a_pinned_wire_format():
-    assert {type(message) for message, _ in WIRE_FORMATS} == set(get_args(messages.Message))
+    assert {type(message) for message, _ in WIRE_FORMATS} == set(get_args(messages.Frame))
 
 
 @EVERY_MESSAGE

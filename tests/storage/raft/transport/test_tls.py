@@ -14,8 +14,9 @@ from unittest.mock import Mock
 
 import pytest
 from caveau.storage.raft.interface import Server
+from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
-from caveau.storage.raft.transport.messages import AppendEntries, Message, TimeoutNow
+from caveau.storage.raft.transport.messages import AppendEntries, Greeting, Message, TimeoutNow
 from caveau.storage.raft.transport.tls import ALPN, TlsTransport, node_id_of
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.silent_peers import host_with_silent_first_address
@@ -24,6 +25,10 @@ from caveau.tests.support.waiting import eventually
 from ..certificates import CertificateAuthority
 
 MESSAGE = TimeoutNow(term=1)
+
+
+def frame(message: object) -> bytes:
+    return len(packed := encode(message)).to_bytes(4, "big") + packed
 
 
 class RecordingReceiver:
@@ -170,14 +175,15 @@ async def test_a_client_without_a_cluster_certificate_is_rejected(node: Node, el
         (MAX_MESSAGE_BYTES + 1).to_bytes(4, "big"),
         (3).to_bytes(4, "big") + b"abc",
         b"GET / HTTP/1.1\r\n\r\n" * 1000,
+        frame(Greeting("host:1\nforged log line")),
     ],
-    ids=["too long", "no message", "another protocol"],
+    ids=["too long", "no message", "another protocol", "bad address"],
 )
 async def test_a_malformed_frame_closes_the_connection(ca: CertificateAuthority, node: Node, data: bytes) -> None:
     client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])
     with suppress(ConnectionError):
-        assert await send_raw(node, client, data) == b""
+        assert await send_raw(node, client, data) in (b"", frame(Greeting("")))
     assert not node.receiver.messages
     await eventually(lambda: not node.receiver.peers)
 
@@ -211,8 +217,7 @@ async def test_a_fragmented_frame_is_reassembled(ca: CertificateAuthority, node:
     client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])
     _, writer = await asyncio.open_connection("127.0.0.1", node.port, ssl=client, server_hostname="a")
-    packed = encode(MESSAGE)
-    for byte in (len(packed).to_bytes(4, "big") + packed) * 2:
+    for byte in frame(MESSAGE) * 2:
         writer.write(bytes([byte]))
         await writer.drain()
     await eventually(lambda: node.receiver.messages == [("b", MESSAGE)] * 2)
@@ -265,3 +270,32 @@ async def test_a_transport_closes_at_the_moment_that_its_handshake_ends(tmp_path
     await dialer.close()
     await listener.close()
     assert not dialer.can_send("b")
+
+
+@pytest.mark.simulated
+@pytest.mark.parametrize(("seconds_later", "changes"), [(0, [True]), (60, [True, False, True])])
+async def test_a_later_connection_supersedes_those_that_the_peer_has_lost(ca, node, seconds_later, changes) -> None:
+    client, _ = await asyncio.to_thread(ca.contexts, "b")
+    client.set_alpn_protocols([ALPN])
+    streams = []
+    for pause in (0, 0, seconds_later):
+        await asyncio.sleep(pause)
+        streams.append(await asyncio.open_connection("127.0.0.1", node.port, ssl=client, server_hostname="a"))
+        await streams[-1][0].readexactly(len(frame(Greeting(""))))
+    assert node.receiver.changes == changes
+    assert node.transport.count_receipts("b") is None  # like 0.6.0, this peer has sent no greeting
+    node.transport.send("b", request := AppendEntries(1, 1, 0, [], 0, 0, 1.0, 0.5, 0.8))
+    assert await streams[-1 if seconds_later else 0][0].readexactly(len(frame(request))) == frame(request)
+    for _, writer in streams:
+        writer.close()
+
+
+async def test_a_part_of_a_large_message_gets_a_receipt(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: other.transport.count_receipts("a") == 0)
+    request = AppendEntries(1, 1, 0, [Entry(bytes(50_000), 2, 1)], 0, 0, 1.0, 0.5, 0.8)
+    other.transport._connections["a"][0]._transport.write(frame(request)[:20_000])
+    await eventually(lambda: other.transport.count_receipts("a"))
+    assert node.receiver.messages == other.receiver.messages == []
+    await other.transport.close()
