@@ -75,10 +75,11 @@ def _netem_command(namespace: str, interface: str, link: Link) -> tuple[str, ...
 class Namespaces:
     """A ``Network`` of Linux network namespaces."""
 
-    def __init__(self, nodes: int, link: Link) -> None:
+    def __init__(self, nodes: int, link: Link, letter: str = "") -> None:
+        """``letter`` distinguishes the networks of one process."""
         self._nodes = nodes
         self._link = link
-        self._tag = f"cv{os.getpid()}"  # an interface's name has 15 characters at most
+        self._tag = f"cv{os.getpid()}{letter}"  # an interface's name has 15 characters at most
         self._nets = {"peers": _PEERS, "lab": _LABS[0]}
         self._cuts: set[tuple[int, int]] = set()
 
