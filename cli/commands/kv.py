@@ -13,7 +13,8 @@ from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .data import data_argument, path_argument, print_keys
+from .data import path_argument, print_keys
+from .kv_generate import GENERATE, fields_to_write
 from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
 
 CAS = Flag(
@@ -62,10 +63,7 @@ def get(run: Invocation) -> int:
 
 def put(run: Invocation) -> int:
     """Write a KV secret, and warn about keys of the previous version that the new one lacks."""
-    arguments = run.args[1:]
-    if not arguments:
-        raise CommandError("Must supply data", 1)
-    data = data_argument(arguments)
+    data = fields_to_write(run)
     location = locate(run)
     path = location.path("data")
     dropped = _find_dropped_keys(run, location, data)
@@ -348,11 +346,12 @@ KV = Group(
             "Writes a secret. The new version contains only the fields that you specify. To keep the "
             "existing fields, use\n"
             '"caveau kv patch".\n\n'
-            "    $ caveau kv put -mount=secret db/prod user=app password=-",
+            "    $ caveau kv put -mount=secret db/prod user=app password=-\n"
+            "    $ caveau kv put -generate=password secret/db/prod user=app",
             summary="Write a secret",
             usage="[options] KEY [DATA]",
             arity=Arity(1, None, ">1"),
-            flags=(CAS, MOUNT),
+            flags=(CAS, GENERATE, MOUNT),
             formats=True,
             field=True,
         ),

@@ -10,8 +10,8 @@ from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .data import data_argument
 from .kv import print_write_response
+from .kv_generate import GENERATE, fields_to_write
 from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
 
 
@@ -19,11 +19,7 @@ def patch(run: Invocation) -> int:
     """Run ``kv patch``: set or remove some fields of a KV version 2 secret, and keep the others. ``-method`` selects
     HTTP PATCH or read-modify-write.
     """
-    removed = run.flags.get_strings("remove-data")
-    if not run.args[1:] and not removed:
-        raise CommandError("Must supply data", 1)
-    data: dict[str, Any] = data_argument(run.args[1:])
-    data.update(dict.fromkeys(removed))
+    data = fields_to_write(run)
     location = locate(run)
     if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for patch support")
@@ -131,13 +127,15 @@ PATCH = Command(
     patch,
     "Updates the specified fields of a secret. Other fields are unchanged. If your token lacks the "
     "patch\ncapability, the command reads and rewrites the secret instead.\n\n"
-    "    $ caveau kv patch -mount=secret db/prod password=-",
+    "    $ caveau kv patch -mount=secret db/prod password=-\n"
+    "    $ caveau kv patch -generate=password secret/db/prod",
     usage="[options] KEY [DATA]",
     arity=Arity(1, None, ">1"),
     formats=True,
     field=True,
     flags=(
         Flag("cas", "int", "Check-and-set: update the secret only if its current version matches this number."),
+        GENERATE,
         MOUNT,
         Flag(
             "method",

@@ -4,6 +4,7 @@ patch capability.
 
 from __future__ import annotations
 
+import re
 import sys
 
 import pytest
@@ -158,3 +159,22 @@ def test_a_mistyped_mount_lists_the_kv_mounts_at_a_terminal(caveau: Runner, monk
         at_terminal(monkeypatch)
         stub.responses.insert(0, denied)
         assert run(caveau, stub, "kv", "get", "-mount=secrets", "app")[2].endswith("Available mounts: secret/\n")
+
+
+@pytest.mark.parametrize("command", ["put", "patch"])
+def test_generated_fields_are_random_and_not_printed(caveau: Runner, command: str) -> None:
+    forms = {"a": "[A-Za-z0-9]{32}", "b": "[A-Za-z0-9]{32}", "c=hex:16": "[0-9a-f]{32}", "d=base64": r"[\w+/]{43}="}
+    with serving(MOUNT, WRITTEN) as stub:
+        code, output, errors = run(caveau, stub, "kv", command, *(f"-generate={form}" for form in forms), "secret/app")
+    fields = stub.requests[-1].body["data"]
+    assert (code, len(set(fields.values()))) == (0, 4)
+    for form, pattern in forms.items():
+        assert re.fullmatch(pattern, fields[form[0]])
+        assert fields[form[0]] not in output + errors
+
+
+@pytest.mark.parametrize("form", ["", "a,b", "a=hex:0", "a=hex:9999", "a=hunter2", "user", "old"])
+def test_an_invalid_or_conflicting_generated_field_writes_nothing(caveau: Runner, form: str) -> None:
+    with serving() as stub:
+        code, _, errors = run(caveau, stub, "kv", "patch", f"-generate={form}", "-remove-data=old", "kv/app", "user=u")
+    assert (code, stub.requests, "hunter2" in errors) == (1, [], False)
