@@ -6,10 +6,13 @@ from collections.abc import Callable
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
-from .flags import Flag
+from .flags import Flag, UsageError
 
 if TYPE_CHECKING:
     from .invocation import Invocation
+
+IS_CLIENT_FILE = hasattr(__spec__.loader, "archive")
+"""Whether this is the single-file client, which is a zip archive."""
 
 
 class Arity(NamedTuple):
@@ -56,6 +59,7 @@ class Command(NamedTuple):
     forwards_args: bool = False  # arguments after the first are passed to another command
     children: tuple[Command, ...] = ()  # subcommands of a command that also has its own handler
     mixes_flags: bool = False  # flags may also follow the arguments
+    in_client_file: bool = True  # whether the single-file client has all that the command imports
 
 
 class Group(NamedTuple):
@@ -75,6 +79,7 @@ class Lazy(NamedTuple):
     summary: str
     target: str
     common: bool = False
+    in_client_file: bool = True
 
     def load(self) -> Command | Group:
         """Import the target module and return its command or group. Raises TypeError if the target is neither."""
@@ -85,8 +90,16 @@ class Lazy(NamedTuple):
         return command
 
 
+def available_children(node: Command | Group) -> list[Command | Group | Lazy]:
+    """Return the subcommands that this installation can run."""
+    return [child for child in node.children if not IS_CLIENT_FILE or isinstance(child, Group) or child.in_client_file]
+
+
 def find_command(root: Group, argv: list[str]) -> tuple[Command | Group, list[str], list[str]]:
-    """Find the command that ``argv`` names. Returns the command, the words of its name, and the remaining arguments."""
+    """Find the command that ``argv`` names. Returns the command, the words of its name, and the remaining arguments.
+
+    Raises UsageError if this is the single-file client, and it lacks the command.
+    """
     node: Command | Group = root
     words: list[str] = []
     rest = list(argv)
@@ -95,5 +108,7 @@ def find_command(root: Group, argv: list[str]) -> tuple[Command | Group, list[st
         if child is None:
             break
         words.append(rest.pop(0))
+        if child not in available_children(node):
+            raise UsageError(f'"caveau {" ".join(words)}" needs a full installation. This is the single-file client.')
         node = child.load() if isinstance(child, Lazy) else child
     return node, words, rest

@@ -14,7 +14,7 @@ import sys
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from .command import Command, find_command
+from .command import Command, available_children, find_command
 from .flags import UsageError, parse
 from .help import accepted_flags
 from .tree import ROOT
@@ -73,7 +73,7 @@ def _candidates(words: list[str], prefix: str) -> list[str]:
     if isinstance(node, Command) and prefix.startswith("-") and "=" not in prefix:
         return [f"-{flag.name}" for flag in accepted_flags(node) if not flag.hidden]
     if node.children or not isinstance(node, Command):
-        return [] if rest else [child.name for child in node.children]
+        return [] if rest else [child.name for child in available_children(node)]
     accepted = accepted_flags(node)
     flags, arguments = parse(accepted, [*rest, prefix])
     is_kv = command[0] == "kv" and any(flag.name == "mount" for flag in accepted)

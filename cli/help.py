@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from . import global_flags, terminal
-from .command import Command, Group, Lazy
+from .command import Command, Group, Lazy, available_children
 from .flags import Flag
 
 
 def root_page(group: Group) -> str:
     """Return the top-level help page of ``caveau``."""
-    common = [child for child in group.children if isinstance(child, Lazy) and child.common]
-    others = sorted((child for child in group.children if child not in common), key=lambda child: child.name)
+    common = [child for child in available_children(group) if isinstance(child, Lazy) and child.common]
+    others = sorted((child for child in available_children(group) if child not in common), key=lambda child: child.name)
     parts = ["Usage: caveau <command> [args]", "", "Common commands:", *_format_subcommands(common)]
     return "\n".join([*parts, "", "Other commands:", *_format_subcommands(others)])
 
@@ -24,7 +24,7 @@ def help_page(node: Command | Group, words: list[str]) -> str:
     head = f"Usage: caveau {' '.join(words)} {node.usage}".rstrip()
     body = "\n".join(f"  {line}".rstrip() for line in node.help.strip("\n").split("\n"))
     if isinstance(node, Group):
-        children = sorted(node.children, key=lambda child: child.name)
+        children = sorted(available_children(node), key=lambda child: child.name)
         return "\n".join([head, "", body, "", "Subcommands:", *_format_subcommands(children)])
     parts = [head, "", body]
     if node.children:

@@ -7,7 +7,7 @@ from difflib import get_close_matches
 from typing import TYPE_CHECKING, Any
 
 from .client import APIError, ClientError
-from .command import Group, Lazy
+from .command import Group, Lazy, available_children
 
 if TYPE_CHECKING:
     from .invocation import Invocation
@@ -23,10 +23,10 @@ def suggest_commands(group: Group, words: Sequence[str], typed: str) -> list[str
 
     Commands with that exact name one level down are preferred to a sibling with a similar name.
     """
-    similar = get_close_matches(typed, [child.name for child in group.children], n=1)
+    similar = get_close_matches(typed, [child.name for child in available_children(group)], n=1)
     clients = [
         child
-        for child in group.children
+        for child in available_children(group)
         if not isinstance(child, Lazy) or child.target.startswith(_CLIENT_MODULE_PREFIX)
     ]
     loaded = [child.load() if isinstance(child, Lazy) else child for child in clients]

@@ -11,7 +11,7 @@ import os
 import sys
 from typing import TYPE_CHECKING
 
-from .command import Command, Group, find_command
+from .command import IS_CLIENT_FILE, Command, Group, find_command
 from .flags import Flags, UsageError
 
 if TYPE_CHECKING:
@@ -45,6 +45,9 @@ def main(argv: list[str] | None = None) -> int:
             )
             return 1
         raise
+    except UsageError as e:
+        print(e, file=sys.stderr)
+        return 1
     except RecursionError:
         print("The data is nested too deeply.", file=sys.stderr)
         return 1
@@ -162,6 +165,8 @@ def _run_command(command: Command, arguments: list[str]) -> int:
             raise CommandError(problem, 1)
         if format == "raw" and not command.raw and command.formats:
             raise CommandError("This command does not support the -format=raw option.", 1)
+        if IS_CLIENT_FILE and format == "yaml" and command.formats:
+            import yaml  # noqa: F401 - if it is missing, fail before a response such as new unseal keys is lost
         run = Invocation(values, rest, format)
         code = command.handler(run)
     except DryRunOutput as output:

@@ -22,7 +22,10 @@ def supports_colour(stream: TextIO | None = None) -> bool:
 
 def supports_qr_code(stream: TextIO) -> bool:
     """Return whether ``stream`` is a UTF-8 terminal, which can display a QR code."""
-    return stream.isatty() and (stream.encoding or "").lower().replace("-", "") == "utf8"
+    from importlib.util import find_spec
+
+    is_utf8 = (stream.encoding or "").lower().replace("-", "") == "utf8"
+    return stream.isatty() and is_utf8 and find_spec("segno") is not None  # The single-file client may lack it.
 
 
 def qr_code(text: str) -> str:

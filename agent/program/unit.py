@@ -9,6 +9,7 @@ import shutil
 import sys
 from collections.abc import Iterator, Sequence
 
+from ...cli.command import IS_CLIENT_FILE
 from ...cli.durations import format_go
 from ...cli.errors import CommandError
 from ...cli.flags import Flag, Flags
@@ -73,8 +74,7 @@ def own_command() -> list[str]:
     if path.endswith("__main__.py"):
         return [sys.executable, "-P", "-m", "caveau"]
     # The first line of the single-file client names python3, which may be too old on this host.
-    is_client_file = not os.path.exists(__file__)
-    return [path] if os.access(path, os.X_OK) and not is_client_file else [sys.executable, path]
+    return [path] if os.access(path, os.X_OK) and not IS_CLIENT_FILE else [sys.executable, path]
 
 
 def _arguments(declared: Sequence[Flag], flags: Flags) -> Iterator[str]:

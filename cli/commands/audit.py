@@ -100,6 +100,11 @@ AUDIT = Group(
             flags=(global_flags.DETAILED,),
             formats=True,
         ),
-        Lazy("report", "Report anomalies in an audit log, or list who read a secret", ".commands.audit_report:REPORT"),
+        Lazy(
+            "report",
+            "Report anomalies in an audit log, or list who read a secret",
+            ".commands.audit_report:REPORT",
+            in_client_file=False,
+        ),
     ),
 )

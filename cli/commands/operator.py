@@ -71,9 +71,24 @@ OPERATOR = Group(
     "operator",
     "Administers a server's seal, encryption keys, storage and cluster.",
     (
-        Lazy("adopt", "Migrate the storage of a Vault or OpenBao server", ".commands.operator_adopt:ADOPT"),
-        Lazy("copy", "Copy data from another server through its API", ".commands.operator_copy:COPY"),
-        Lazy("diagnose", "Find problems that prevent a server from starting", ".commands.operator_diagnose:DIAGNOSE"),
+        Lazy(
+            "adopt",
+            "Migrate the storage of a Vault or OpenBao server",
+            ".commands.operator_adopt:ADOPT",
+            in_client_file=False,
+        ),
+        Lazy(
+            "copy",
+            "Copy data from another server through its API",
+            ".commands.operator_copy:COPY",
+            in_client_file=False,
+        ),
+        Lazy(
+            "diagnose",
+            "Find problems that prevent a server from starting",
+            ".commands.operator_diagnose:DIAGNOSE",
+            in_client_file=False,
+        ),
         Lazy(
             "generate-root",
             "Generate a root token with unseal or recovery key shares",
@@ -89,10 +104,20 @@ OPERATOR = Group(
             formats=True,
         ),
         Lazy("members", "List the nodes of the cluster", ".commands.operator_raft:MEMBERS"),
-        Lazy("migrate", "Migrate data between storage backends", ".commands.operator_migrate:MIGRATE"),
+        Lazy(
+            "migrate",
+            "Migrate data between storage backends",
+            ".commands.operator_migrate:MIGRATE",
+            in_client_file=False,
+        ),
         Lazy("raft", "Manage a Raft cluster", ".commands.operator_raft:RAFT"),
         Lazy("rekey", "Replace the unseal keys", ".commands.operator_rekey:REKEY"),
-        Lazy("repair", "Repair the damaged storage of a stopped server", ".commands.operator_repair:REPAIR"),
+        Lazy(
+            "repair",
+            "Repair the damaged storage of a stopped server",
+            ".commands.operator_repair:REPAIR",
+            in_client_file=False,
+        ),
         Command(
             "rotate",
             rotate,
@@ -128,7 +153,13 @@ OPERATOR = Group(
             "validate-config",
             "Validate a server configuration without starting the server",
             ".commands.operator_diagnose:VALIDATE",
+            in_client_file=False,
         ),
-        Lazy("verify", "Check the storage or a snapshot for damage", ".commands.operator_verify:VERIFY"),
+        Lazy(
+            "verify",
+            "Check the storage or a snapshot for damage",
+            ".commands.operator_verify:VERIFY",
+            in_client_file=False,
+        ),
     ),
 )

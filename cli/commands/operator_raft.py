@@ -327,7 +327,12 @@ RAFT = Group(
             arity=None,
             formats=True,
         ),
-        Lazy("recover", "Form a new cluster from surviving nodes", ".commands.operator_recover:RECOVER"),
+        Lazy(
+            "recover",
+            "Form a new cluster from surviving nodes",
+            ".commands.operator_recover:RECOVER",
+            in_client_file=False,
+        ),
         Command(
             "remove-peer",
             _peer_handler("remove-peer", "removing the peer from raft cluster", "Peer removed successfully!"),

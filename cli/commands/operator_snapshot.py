@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import os
-import tempfile
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -39,8 +37,8 @@ T = TypeVar("T")
 
 
 def save(run: Invocation) -> int:
-    """Download a snapshot to a file, and verify it by unpacking it. Exit with 2 if it is incomplete."""
-    from ...storage.snapshots.archive import incomplete_reason, unpack
+    """Download a snapshot to a file, and verify it. Exit with 2 if it is incomplete."""
+    from ...storage.snapshot_file import incomplete_reason, verify
 
     target = run.args[0]
     if not target:
@@ -49,9 +47,8 @@ def save(run: Invocation) -> int:
         with run.client.stream_lines(_PATH, {}) as chunks:
             file.writelines(chunks)
         file.flush()
-        with tempfile.TemporaryDirectory(dir=os.path.dirname(file.name)) as directory:
-            archive = unpack(Path(file.name), Path(directory), allow_vault=True)
-    if reason := incomplete_reason(archive.meta):
+        meta = verify(Path(file.name))
+    if reason := incomplete_reason(meta):
         raise CommandError(
             f"The file was saved, but {reason}. Keep your last complete snapshot, and run `caveau operator verify`.", 2
         )
@@ -90,7 +87,7 @@ def inspect(run: Invocation) -> int:
 
     Exit with 2 if it is incomplete or has damaged entries.
     """
-    from ...storage.snapshots.archive import incomplete_reason
+    from ...storage.snapshot_file import incomplete_reason
 
     shares = read_shares(run)
     damaged: dict[str, str] = {}
@@ -307,6 +304,7 @@ SNAPSHOT = Group(
             flags=UNSEAL_FLAGS,
             http=False,
             formats=True,
+            in_client_file=False,
         ),
         Command(
             "inspect",
@@ -333,6 +331,7 @@ SNAPSHOT = Group(
             ),
             http=False,
             formats=True,
+            in_client_file=False,
         ),
         Command(
             "recover",
@@ -353,6 +352,7 @@ SNAPSHOT = Group(
                 Flag("version", "int", "Version of the secret to recover. The default is the latest version."),
                 Flag("write", "bool", "Write the secret to the server instead of printing it."),
             ),
+            in_client_file=False,
         ),
         Command(
             "restore",

@@ -311,7 +311,9 @@ PKI = Group(
     "pki",
     "Manages the certificate authorities (CAs) in PKI mounts.\n\n    $ caveau pki health-check pki",
     (
-        Lazy("health-check", "Check a PKI mount for problems", ".commands.pki_health:HEALTH_CHECK"),
+        Lazy(
+            "health-check", "Check a PKI mount for problems", ".commands.pki_health:HEALTH_CHECK", in_client_file=False
+        ),
         Command(
             "issue",
             issue,

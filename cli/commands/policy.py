@@ -119,6 +119,7 @@ POLICY = Group(
             summary="Format a policy file",
             usage="[options] PATH",
             arity=ONE,
+            in_client_file=False,
         ),
         Command(
             "list",
@@ -148,6 +149,7 @@ POLICY = Group(
             arity=ONE,
             flags=FLAGS,
             http=False,
+            in_client_file=False,
         ),
         Command(
             "write",

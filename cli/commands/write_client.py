@@ -15,24 +15,36 @@ from ..errors import CommandError
 from ..invocation import Invocation
 
 _ROOT = Path(__file__).parents[2]
+# tests/cli/commands/test_write_client.py follows the imports of each command, and names any module that is missing.
 _MODULES = """
-    cli/* cli/commands/* agent/program/*
-    agent/errors agent/held_secret agent/lifetimes agent/supervisor agent/tokens agent/variables
-    agent/inheritance agent/process_tree
-    agent/program/sync/* agent/template/* framework/formats/gotemplate/* framework/formats/go_dates
-    framework/formats/regex framework/host/owners
-    framework/backoff framework/clock framework/errors framework/event_types framework/moved framework/records
-    framework/clients/proxies framework/formats/cidr framework/formats/globs framework/formats/hcl
-    framework/host/files framework/host/paths framework/host/systemd framework/tls/trust framework/trials
-    server/telemetry/logs/log_levels server/telemetry/logs/logs
+    cli/* cli/commands/* agent/program/**/* agent/template/*
+    agent/errors agent/held_secret agent/inheritance agent/lifetimes agent/process_tree agent/supervisor agent/tokens
+    agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts
+    framework/backoff framework/clock framework/errors framework/event_types framework/moved
+    framework/records framework/trials framework/wire framework/clients/proxies framework/tls/trust
+    framework/formats/cidr framework/formats/globs framework/formats/go_dates framework/formats/gotemplate/*
+    framework/formats/hcl framework/formats/jsontext framework/formats/regex framework/formats/yamltext
+    framework/host/files framework/host/install_command framework/host/optional_packages framework/host/owners
+    framework/host/paths framework/host/systemd
+    server/telemetry/logs/log_levels server/telemetry/logs/logs storage/snapshot_file
 """
 _SHEBANG = b"#!/usr/bin/env python3\n"
 _ARCHIVE_COMMENT = b"Caveau client"
 _MAIN = """\
+import os
 import sys
 
 if sys.version_info < (3, 11):
     sys.exit("Caveau needs Python 3.11 or newer.")
+
+# Python opens the archive again for each import, so use a copy that an upgrade cannot replace or overwrite.
+try:
+    copy = f"/proc/self/fd/{{os.memfd_create('caveau')}}"
+    with open(sys.path[0], "rb") as source, open(copy, "wb") as target:
+        target.write(source.read())
+    sys.path[0] = copy
+except (AttributeError, OSError):  # Only Linux has such files.
+    pass
 
 import caveau
 from caveau.cli.main import main
@@ -41,14 +53,12 @@ caveau.__version__ = {version!r}
 try:
     sys.exit(main())
 except ImportError as error:
-    sys.exit(f"This command needs a full installation of Caveau. The single-file client lacks {{error.name}}.")
+    sys.exit(f"This needs the Python module {{error.name}}. Install its package, or use a full installation of Caveau.")
 """
 
 
 def write_client(run: Invocation) -> int:
     target = Path(run.args[0])
-    if not _ROOT.is_dir():
-        raise CommandError("This is already the single-file client. Copy it instead.", 1)
     try:
         if target.exists() and not (target.is_file() and target.read_bytes().endswith(_ARCHIVE_COMMENT)):
             raise CommandError(f"{target} already exists, and is not a single-file client. Specify another name.", 1)
@@ -81,8 +91,8 @@ def _archive() -> bytes:
 WRITE_CLIENT = Command(
     "write-client", write_client,
     "Writes the client as one executable file, which needs only Python 3.11 or newer. It has the everyday commands, "
-    'including "machine join" and "run", but neither the server nor the agent. The offline copies of "run" also need '
-    "the package python3-cryptography.\n\n"
+    'including "machine join", "sync" and "exec", but neither the server nor the agent. Offline copies and the "pki" '
+    "commands also need the package python3-cryptography, and YAML needs python3-yaml.\n\n"
     "    $ caveau write-client caveau.pyz\n"
     "    $ scp caveau.pyz root@nas:/usr/local/bin/caveau",
     usage="FILE", arity=ONE, http=False,

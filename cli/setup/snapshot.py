@@ -45,7 +45,7 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     """
     from ...framework.toolkit.intact_reads import IntactView
     from ...server.maintenance.snapshots.reader import open_snapshot
-    from ...storage.snapshots.archive import incomplete_reason
+    from ...storage.snapshot_file import incomplete_reason
     from ...storage.store import Store
 
     async def read() -> tuple[str, SavedAddress | None]:

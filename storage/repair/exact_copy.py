@@ -53,8 +53,8 @@ def find_base(
 
     Each ciphertext is unique. A snapshot therefore belongs to this log if it has the last writes before its index.
     """
+    from ..snapshot_file import read_meta
     from ..snapshots import unpack
-    from ..snapshots.archive import read_meta
     from ..snapshots.state import read_entries
 
     for file in files:

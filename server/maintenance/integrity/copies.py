@@ -15,8 +15,8 @@ from ....storage.data_file import HasDataFile
 from ....storage.repair.location import Location, file_errors, location_of
 from ....storage.repair.logged_writes import last_writes
 from ....storage.repair.raft_files import read_log
+from ....storage.snapshot_file import read_meta
 from ....storage.snapshots import unpack
-from ....storage.snapshots.archive import read_meta
 from ....storage.snapshots.scratch import temporary_directory
 from ....storage.snapshots.state import EntryReader
 from ...mounts.layout import CLUSTER_KEY, TOKEN_SALT_KEY

@@ -13,7 +13,7 @@ from ....storage.barrier import WrongRootKey
 from ....storage.repair.check import check_files
 from ....storage.repair.location import Location
 from ....storage.repair.readable_copy import copy_readable_rows
-from ....storage.snapshots.archive import incomplete_reason
+from ....storage.snapshot_file import incomplete_reason
 from ....storage.snapshots.scratch import temporary_directory
 from ..snapshots.reader import SnapshotReader, open_snapshot
 

@@ -146,7 +146,7 @@ def recent_snapshots(location: Location, time: float) -> Iterator[tuple[Path, di
 
 
 def _read_meta(file: Path) -> dict[str, Any]:
-    from ....storage.snapshots.archive import read_meta  # most starts find no snapshot to read
+    from ....storage.snapshot_file import read_meta  # most starts find no snapshot to read
 
     return read_meta(file)
 

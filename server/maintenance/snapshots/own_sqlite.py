@@ -76,7 +76,7 @@ class SqliteOwnSnapshot(OwnSnapshot):
 
     def _find_copy(self) -> _Copy | None:
         """Return the last snapshot of this store. One that is ahead of the data is from before a rollback."""
-        from ....storage.snapshots.archive import read_meta
+        from ....storage.snapshot_file import read_meta
 
         for file in reversed(self._location.own_snapshots()):
             with suppress(KeyError, TypeError, ValueError):  # it is damaged, or from another store

@@ -275,7 +275,7 @@ class Schedules:
         Returns the name that was used, and why the snapshot is incomplete if it is.
         """
         from ....storage.large_files import IncrementalSyncFile
-        from ....storage.snapshots.archive import incomplete_reason
+        from ....storage.snapshot_file import incomplete_reason
         from ....storage.snapshots.scratch import create_private_file
         from ....storage.snapshots.verification import verify_snapshot
 

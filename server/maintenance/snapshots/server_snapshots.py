@@ -27,8 +27,9 @@ from ....storage.large_files import IncrementalSyncFile, check_free_space, remov
 from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ....storage.seals import WrongSealKey
+from ....storage.snapshot_file import DATABASE, incomplete_reason
 from ....storage.snapshots import Archive, Scratch, archive_chunks
-from ....storage.snapshots.archive import DATABASE, SUMS_KEY, incomplete_reason
+from ....storage.snapshots.archive import SUMS_KEY
 from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
 from ....storage.snapshots.state import open_reader, read_entries, remove_entry
 from ....storage.snapshots.survey import Survey, survey

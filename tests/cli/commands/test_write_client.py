@@ -1,0 +1,151 @@
+"""Each command that the single-file client lists works on a host that has only Python."""
+
+from __future__ import annotations
+
+import ast
+import functools
+import importlib.util
+import subprocess
+import sys
+import zipfile
+
+import pytest
+from caveau.cli.command import Command, Lazy
+from caveau.cli.main import main
+from caveau.cli.tree import ROOT
+from caveau.storage.entry_stream import entry_size
+from caveau.storage.snapshots.archive import archive_chunks
+from caveau.tests.cli.stub import StubResponse, serving
+from caveau.tests.support.peers import clean_environment
+
+pytestmark = pytest.mark.heavy
+
+# The modules that may import a library, for an option that needs it or with a fallback.
+LIBRARY_USERS = {
+    "bcrypt": "agent.template.sprig_encoding",
+    "botocore": "clouds.aws.files",
+    "cryptography": "agent.program.offline_copies cli.commands.pki framework.tls.trust",
+    "jwt": "cli.gcp_login",
+    "orjson": "framework.formats.jsontext server.telemetry.logs.logs storage.snapshot_file",
+    "re2": "framework.formats.regex",
+    "segno": "cli.terminal",
+    "yaml": "agent.template.yaml_loader cli.main cli.yaml_text framework.formats.yamltext",
+}
+
+
+@pytest.fixture(scope="module")
+def client_file(tmp_path_factory):
+    file = tmp_path_factory.mktemp("client") / "caveau"
+    assert main(["write-client", str(file)]) == 0
+    return file
+
+
+def run(file, *arguments):
+    command = [sys.executable, "-I", "-S", file, *arguments]
+    return subprocess.run(command, capture_output=True, text=True, env=clean_environment(file.parent))
+
+
+def listed_commands(node):
+    for entry in node.children:
+        if getattr(entry, "in_client_file", True):
+            child = entry.load() if isinstance(entry, Lazy) else entry
+            yield from [child] if isinstance(child, Command) else []
+            yield from listed_commands(child)
+
+
+@functools.cache
+def parse(module):
+    """Return the package of a module, its functions by name, and its other statements."""
+    spec = importlib.util.find_spec(module)
+    body = ast.parse(spec.loader.get_source(module)).body
+    # Only the modules of commands mix functions that the client needs with others.
+    is_mixed = module.startswith("caveau.cli.commands.")
+    functions = {
+        node.name: node for node in body if is_mixed and isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+    }
+    for node in body:
+        if is_mixed and isinstance(node, ast.ImportFrom) and node.level == 1 and node.module:
+            # What is imported from another such module counts only where it is used.
+            functions |= {alias.asname or alias.name: ast.ImportFrom(node.module, [alias], 1) for alias in node.names}
+            node.names = [ast.alias("")]
+    return spec.parent, functions, [node for node in body if node not in functions.values()]
+
+
+def executed(nodes):
+    for node in nodes:
+        is_declaration = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Command"
+        if not is_declaration and not (isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test)):
+            yield node
+            yield from executed(ast.iter_child_nodes(node))
+
+
+def references(module, name):
+    """Yield the modules and names that a function uses, or without ``name`` the rest of the module."""
+    package, functions, statements = parse(module)
+    yield from [(module, ""), (package, "")]
+    if name and module == package and importlib.util.find_spec(f"{module}.{name}"):
+        yield f"{module}.{name}", ""
+    for node in executed([functions[name]] if name in functions else [] if name else statements):
+        if isinstance(node, ast.ImportFrom):
+            source = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+            yield from ((source, alias.name) for alias in node.names)
+        elif isinstance(node, ast.Import):
+            yield from ((alias.name, "") for alias in node.names)
+        elif isinstance(node, ast.Name) and node.id in functions:
+            yield module, node.id
+
+
+def test_the_file_has_all_that_its_commands_import(client_file):
+    with zipfile.ZipFile(client_file) as archive:
+        included = {name.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for name in archive.namelist()}
+    handlers = [getattr(command.handler, "func", command.handler) for command in listed_commands(ROOT)]
+    seen = {("caveau.cli.main", ""), *((each.__module__, each.__qualname__.split(".")[0]) for each in handlers)}
+    pending, missing = list(seen), set()
+    while pending:
+        importer, name = pending.pop()
+        for reference in set(references(importer, name)) - seen:
+            library = reference[0].split(".")[0]
+            is_optional = importer.removeprefix("caveau.") in LIBRARY_USERS.get(library, "").split()
+            if reference[0] in included:
+                seen.add(reference)
+                pending.append(reference)
+            elif library not in sys.stdlib_module_names and not is_optional:
+                missing.add(f"{importer} imports {reference[0]}")
+    assert not missing, "\n".join(sorted(missing))
+
+
+def test_a_command_that_the_file_lacks_is_not_listed(client_file):
+    listed = run(client_file, "operator", "raft", "snapshot", "-help").stdout.partition("Subcommands:\n")[2]
+    assert [line.split()[0] for line in listed.splitlines()] == ["restore", "save"]
+    assert "needs a full installation" in run(client_file, "operator", "raft", "snapshot", "inspect", "x").stderr
+    assert "Did you mean: caveau exec" in run(client_file, "exce").stderr
+
+
+def test_a_snapshot_is_saved_and_a_truncated_one_does_not_replace_it(client_file, tmp_path):
+    snapshot = b"".join(archive_chunks([(b"key", b"value")], entry_size(b"key", b"value"), {"caveau": "0.6.0"}, bytes))
+    for content in (snapshot, snapshot[: len(snapshot) // 2]):
+        with serving(StubResponse(200, content)) as server:
+            arguments = "operator", "raft", "snapshot", "save", f"-address={server.address}", tmp_path / "saved"
+            result = run(client_file, *arguments)
+        assert "truncated" in result.stderr if content != snapshot else result.returncode == 0, result.stderr
+        assert (tmp_path / "saved").read_bytes() == snapshot
+
+
+def test_no_keys_are_created_that_cannot_be_printed(client_file):
+    with serving() as server:
+        result = run(client_file, "operator", "init", f"-address={server.address}", "-format=yaml")
+    assert (result.returncode, server.requests) == (1, [])
+    assert "needs the Python module yaml" in result.stderr
+
+
+def test_a_running_client_survives_the_overwriting_of_its_file(client_file, tmp_path):
+    """The token helper runs before the module for ``.env`` files is imported."""
+    file, helper = tmp_path / "caveau", tmp_path / "helper"
+    file.write_bytes(client_file.read_bytes())
+    helper.write_text(f"#!/bin/sh\necho upgraded >{file}; echo token")
+    helper.chmod(0o700)
+    (tmp_path / ".vault").write_text(f'token_helper = "{helper}"')
+    with serving(StubResponse(200, {"data": {"PW": "value"}})) as server:
+        flags = f"-address={server.address}", "-secret=kv/app", f"-env-file={tmp_path}/.env"
+        result = run(file, "run", *flags, "printenv", "PW")
+    assert (result.stdout, file.read_text()) == ("value\n", "upgraded\n"), result.stderr
