@@ -200,3 +200,12 @@ def test_a_generated_configuration_passes_on_all_values_below_a_path(caveau: Ser
     variables = run_agent([sys.executable, "-m", "caveau"], home.directory).stdout.splitlines()
     assert {"DB_USER=ann", "DB_PASS_WORD=x", "SECRET_SHOP_EU_DB_USER=eva"} <= set(variables)
     assert "LD_PRELOAD=/tmp/x.so" not in variables
+
+
+def test_a_signal_for_log_rotation_reaches_the_child(caveau: Server, home: Home) -> None:
+    home.write("agent.hcl", make_config(caveau, home, write_script(home, SCRIPT)).replace("$HOME", str(home.directory)))
+    command = [sys.executable, "-m", "caveau", "agent", f"-config={home.directory}/agent.hcl"]
+    with run_process(command, env=clean_environment(home.directory), stderr=subprocess.DEVNULL) as process:
+        until(lambda: home.read("begun") == "first\n")
+        process.send_signal(signal.SIGUSR1)
+        assert (process.wait(120), home.read("ended")) == (0, f"first {int(signal.SIGUSR1)}\n")

@@ -264,3 +264,26 @@ def test_in_a_terminal_a_skipped_field_stops_the_start_until_it_is_allowed(host)
 
 def test_a_denied_secret_names_the_command_that_grants_it(host):
     assert "caveau grant add -user=machine-nas secret/new" in host.run("-secret=secret/new", "true").stderr
+
+
+def test_no_grant_is_recommended_for_a_database(host):
+    host.server.write("sys/mounts/database", {"type": "database"})
+    for readable in ("secret/other", "database/creds/other"):  # Only the second one reveals the engine's type.
+        host.server.write("sys/policies/acl/more", {"policy": f'path "{readable}" {{ capabilities = ["read"] }}'})
+        message = host.run("-secret=database/creds/app", "true").stderr
+        assert ("needs a policy" in message, "grant add -user" in message) == (True, False)
+
+
+def test_a_job_waits_for_a_slow_server_and_shares_the_offline_copies(host):
+    host.server.seed({"secret/app": {"PW": "second"}})
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        host.point_to(f"http://127.0.0.1:{silent.getsockname()[1]}")
+        assert host.caveau("exec", "-wait=100ms", *PRINT).stdout == f"{PASSWORD}\n"
+    host.point_to(host.server.address)
+    with host.server.slow(4, "secret/app"):
+        assert host.caveau("exec", *PRINT).stdout == "second\n"
+    with host.server.failing():
+        assert host.caveau("exec", *PRINT).stdout == "second\n"
+    host.as_owner("machine", "remove", "nas")
+    assert (host.caveau("exec", *PRINT).returncode, host.copies()) == (2, [])
+    assert host.as_owner("exec", "-machine=", *PRINT) == "second\n"
