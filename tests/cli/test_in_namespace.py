@@ -234,8 +234,9 @@ def authenticator(monkeypatch):
 
 
 def run_long_lived_commands(team, directory):
-    with team.process("run -secret=shop/db -- printenv USER PORT") as process:
-        assert process.communicate()[0] == "ann\n5432\n"
+    for command in ("exec -machine=", "run"):
+        with team.process(f"{command} -secret=shop/db -- printenv USER PORT") as process:
+            assert process.communicate()[0] == "ann\n5432\n"
 
     login = 'auto_auth {\n method "token_file" { config = { token_file_path = "token" } }\n}\n'
     template = '{{ with secret \\"shop/db\\" }}{{ .Data.data.USER }}{{ end }}'
