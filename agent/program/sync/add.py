@@ -27,7 +27,7 @@ from .rendering import parse_env
 from .state import Record, State, is_service_running
 from .target import Target
 
-_FILE_FLAGS = ("file", "field", "template", "raw", "allow", "mode", "owner")
+_FILE_FLAGS = ("file", "field", "template", "delimiters", "raw", "allow", "mode", "owner")
 _PROBE_TIMEOUT_SECONDS = 30
 
 
@@ -73,7 +73,7 @@ def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | Non
     (new,) = load_project(directory, table).files
     for file in load_project(directory).files:
         if file.path == new.path:
-            compared = ["secrets", "field", "template", *filter(flags.is_set, ("raw", "allow", "mode"))]
+            compared = ["secrets", "field", "template", *filter(flags.is_set, ("delimiters", "raw", "allow", "mode"))]
             compared += ["user", "group"] * flags.is_set("owner")
             if any(getattr(file, name) != getattr(new, name) for name in compared):
                 advice = 'Name another file with -file, or edit it and run "caveau sync add" without arguments.'
@@ -100,6 +100,7 @@ def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:
         "path": path,
         "secret": secrets if secrets[1:] else secrets[0],
         **{name: flags.get_string(name) for name in ("field", "template", "owner")},
+        "delimiters": flags.get_string("delimiters").split(),
         "mode": mode,
         "raw": flags.get_bool("raw"),
         "allow": sorted(allowed),

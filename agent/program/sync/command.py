@@ -116,6 +116,7 @@ _ADD = Command(
         Flag("file", "string", "File to write. The default is .env."),
         Flag("field", "string", "Write exactly the value of this field, instead of an env file."),
         Flag("template", "string", "Render this template, in which {{ .NAME }} is a field, instead of an env file."),
+        Flag("delimiters", "string", 'Other delimiters for the template, separated by a space, such as "[[ ]]".'),
         RAW,
         Flag("allow", "strings", "Variables to accept although they could control this host, separated by commas."),
         Flag("mode", "string", "Permissions, such as 0644. By default, a file keeps its own, and a new one gets 0600."),

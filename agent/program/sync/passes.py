@@ -139,11 +139,12 @@ class Syncer:
         contents = [Target(project.directory, file.path).read() for file in project.files]
         fingerprint = _fingerprint(project, revisions, contents)
         discard_staged(project)  # left by a crash before the commit
+        # The report must also name the secrets that have not been delivered yet, to learn their revisions.
+        delivered = {path: version for path, version in state.versions.items() if version.number}
+        visit.state = state._replace(versions=dict.fromkeys(project.secrets, Version()) | delivered)
         is_recent = time.monotonic() < self._reread_times.get(visit.record, 0)
         if fingerprint == state.fingerprint and (all(revisions) or is_recent):
             return
-        # The report must name new secrets too, to learn their revisions.
-        visit.state = state._replace(versions=dict.fromkeys(project.secrets, Version()) | state.versions)
 
         def update() -> None:
             secrets = {path: source.read(path) for path in project.secrets}

@@ -43,9 +43,13 @@ def test_a_different_file_is_replaced_only_by_force_and_then_saved(host, tmp_pat
 
 def test_each_kind_of_file_can_be_added(host):
     host.rotate("hunter $1")
-    Path("tpl").write_text("{{ .USER_NAME }}")
+    Path("tpl").write_text("<< .USER_NAME >>")
     assert "quotes around PW" in host.sync("add", "secret/nas/app")
-    for flags in (["-file=raw", "-raw"], ["-file=pw", "-field=PW"], ["-file=conf", "-template=tpl"]):
+    for flags in (
+        ["-file=raw", "-raw"],
+        ["-file=pw", "-field=PW"],
+        ["-file=conf", "-template=tpl", "-delimiters=<< >>"],
+    ):
         host.sync("add", *flags, "secret/nas/app")
     assert "\nPW=hunter $1\n" in Path("raw").read_text()
     assert (Path("pw").read_text(), Path("conf").read_text(), ENV.stat().st_mode & 0o777) == ("hunter $1", "ann", 0o600)

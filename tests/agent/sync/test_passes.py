@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import errno
+import json
 import os
 import shlex
 from pathlib import Path
@@ -174,3 +175,41 @@ def test_a_secret_without_versions_is_delivered(host):
     host.caveau("kv", "put", "old/app", "PW=hunter2")
     host.sync()
     assert Path("old").read_text() == "hunter2"
+
+
+def test_an_unchanged_secret_is_not_read_again(host, service_pass):
+    def requests_of(work):
+        count = len(host.server.requests)
+        work()
+        return [request.split()[1] for request in host.server.requests[count:]]
+
+    assert requests_of(host.sync) == ["auth/approle/login", "identity/machine-report", "auth/token/revoke-self"]
+    Path("keys/pw").write_text("edited")
+    service_pass()
+    assert requests_of(service_pass) == ["identity/machine-report"]
+
+
+def test_the_service_logs_in_again_after_its_token_has_expired(host, service_pass):
+    service_pass()
+    host.server.advance("25h")
+    host.rotate("hunter2")
+    assert service_pass()
+    assert files_with("hunter2") == 3
+
+
+def test_the_owner_sees_the_result_of_each_pass(host):
+    def reported():
+        hosts = json.loads(host.caveau("read", "-format=json", "identity/machine/nas"))["data"]["hosts"]
+        return [(project["status"], *project["secrets"]) for each in hosts for project in each["projects"]]
+
+    host.rotate("hunter2")
+    assert reported() == [("behind", "secret/nas/app")]
+    host.sync()
+    Path("caveau.toml").write_text(PROJECT.replace("nas/app", "nas/typo"))
+    host.sync(code=2)
+    assert reported() == [("failing", "secret/nas/app", "secret/nas/typo")]
+    Path("caveau.toml").write_text(PROJECT)
+    host.sync()
+    assert reported() == [("current", "secret/nas/app")]
+    host.sync("remove")
+    assert reported() == []
