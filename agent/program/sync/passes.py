@@ -120,6 +120,9 @@ class Syncer:
             if not record.path.exists():
                 return
             visit, project = _Visit(record, resources), None
+            if (unsaved := self._unsaved.get(record)) and unsaved.files == visit.state.files and record.is_outdated():
+                # A command that has succeeded must not restart its service in every pass while the disk is full.
+                visit.state = visit.state._replace(is_command_due=unsaved.is_command_due)
             with visit.step():
                 visit.state = finish(visit.state)
                 project = load_project(Path(visit.state.directory))

@@ -112,10 +112,21 @@ class Record(NamedTuple):
 
     def save(self, state: State) -> None:
         content = json.dumps(state._asdict(), sort_keys=True).encode()
-        if self.path.exists() and self.path.read_bytes() == content:
-            self.path.touch()
-        else:
-            write_private(self.path, content)
+        try:
+            if self.path.exists() and self.path.read_bytes() == content:
+                self.path.touch()
+            else:
+                write_private(self.path, content)
+        except OSError:
+            os.truncate(self.path.with_suffix(".lock"), 1)
+            raise
+        if self.is_outdated():
+            os.truncate(self.path.with_suffix(".lock"), 0)
+
+    def is_outdated(self) -> bool:
+        """Return whether the last save has failed. The lock file's size says so, because that needs no free space."""
+        marker = self.path.with_suffix(".lock")
+        return marker.exists() and marker.stat().st_size > 0
 
     def keep_copy(self, path: str, content: bytes) -> Path:
         """Save what ``-force`` overwrites, which may be the only copy of a password."""

@@ -39,6 +39,8 @@ def _describe(record: Record) -> dict[str, Any]:
         state = record.load()
     except ProjectError as error:
         return {"directory": "?", "status": error.reason, "message": str(error), "age_seconds": age, "secrets": {}}
+    if record.is_outdated():
+        state = state._replace(failure="write", message=f"Cannot write {record.path}. The disk may be full.")
     conditions = {"offline": bool(state.outage), "pending": state.is_command_due, "stale": age > _STALE_SECONDS}
     return {
         "directory": state.directory,

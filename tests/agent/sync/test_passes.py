@@ -85,8 +85,18 @@ def test_a_full_disk_leaves_no_part_of_a_delivery(host, monkeypatch, successes):
         patch.setattr(os, "fsync", Mock(side_effect=[None] * successes + [OSError(errno.ENOSPC, "No space")] * 9))
         assert "No space" in host.sync(code=2)
     assert (files_with("hunter1"), runs(), list(Path().rglob(".caveau*"))) == (3, 1, [])
+    assert host.statuses() == ["write"]
     host.sync()
-    assert files_with("hunter2") == 3
+    assert (files_with("hunter2"), host.statuses()) == (3, ["current"])
+
+
+def test_a_full_disk_does_not_make_the_service_repeat_a_successful_command(host, service_pass, monkeypatch):
+    Path("broken").touch()
+    host.rotate("hunter2")
+    host.sync(code=2)
+    Path("broken").unlink()
+    monkeypatch.setattr(os, "fsync", Mock(side_effect=OSError(errno.ENOSPC, "No space")))
+    assert (service_pass(), service_pass(), runs()) == (False, False, 2)
 
 
 @pytest.mark.parametrize(("advice", "result"), [("caveau kv", "hunter9"), ("caveau sync -force", "hunter1")])
@@ -213,3 +223,22 @@ def test_the_owner_sees_the_result_of_each_pass(host):
     assert reported() == [("current", "secret/nas/app")]
     host.sync("remove")
     assert reported() == []
+
+
+@pytest.mark.parametrize("is_array", [False, True])
+def test_compose_recreates_only_the_services_that_should_run(host, monkeypatch, is_array):
+    """The tests have no container engine, so a script prints Compose's listing, in its new and its old format."""
+
+    def rotate_with(password, **states):
+        containers = [{"Service": name, "State": state} for name, state in states.items()]
+        containers.append({"Service": "job", "State": "running", "Labels": "a=b,com.docker.compose.oneoff=True"})
+        Path("listing").write_text(json.dumps(containers) if is_array else "\n".join(map(json.dumps, containers)))
+        host.rotate(password)
+        host.sync()
+
+    Path("compose").write_text('case $1 in ps) cat listing;; up) echo "$PW$*" >>calls;; *) echo db web off job; esac')
+    Path("caveau.toml").write_text('compose = ["sh", "compose"]\n' + PROJECT)
+    monkeypatch.setenv("PW", "an old value from the user's shell")
+    rotate_with("hunter2", web="exited")
+    rotate_with("hunter3", web="created", db="running", off="exited", orphan="running")
+    assert Path("calls").read_text() == "up --detach --force-recreate --no-deps -- db web\n"
