@@ -56,7 +56,7 @@ def add(run: Invocation) -> int:
         if previous not in ("", machine):
             syncer.source(previous).report(syncer.states())
         if not syncer.run_pass([record]):
-            return 2
+            raise CommandError("The project was added and its files are in place, but it is not current yet.")
         names = ", ".join(file.path for file in project.files)
         run.echo(f"Success! Caveau manages {names}. {FILE_NAME} has no secrets, so you can commit it.")
         _describe_hooks(syncer, project)
