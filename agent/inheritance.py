@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import fcntl
 import os
 import select
 import signal
@@ -55,6 +54,8 @@ class InheritedInput:
     """Standard input and descriptors such as that of ``<(...)``. Create it before the first child starts."""
 
     def __init__(self) -> None:
+        import fcntl  # Windows lacks it, but runs "agent generate-config".
+
         self._has_stream = False
         self._offsets: dict[int, int] = {}
         for descriptor in map(int, os.listdir("/dev/fd")) if os.path.isdir("/dev/fd") else [0]:

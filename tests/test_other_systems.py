@@ -148,7 +148,7 @@ def on_windows(home: Path, code: str, **environment: str) -> subprocess.Complete
 
 
 def test_client_commands_run_on_windows(tmp_path: Path) -> None:
-    assert on_windows(tmp_path, EVERY_COMMAND).stdout.split("\n") == ["exec", "run", "setup", "sync", ""]
+    assert on_windows(tmp_path, EVERY_COMMAND).stdout.split("\n") == ["run", "setup", "sync", ""]
     policy = tmp_path / "app.hcl"
     policy.write_text('path "secret/*" {capabilities=["read"]}')
     code = f"""

@@ -30,6 +30,8 @@ _NOT_EXECUTABLE, _NOT_FOUND = 126, 127  # the exit codes of a shell
 
 
 def exec_program(run: Invocation) -> NoReturn:
+    if sys.platform == "win32":  # There, exec starts another process, and exits with 0.
+        raise CommandError("This command is not supported on Windows. Install Caveau in WSL.", 1)
     flags, words = run.flags, program_words(run.args, _EXAMPLE)
     machine = flags.get_string("machine") if flags.is_set("machine") or not joined_machines() else default_machine()
     selection = Selection(flags, is_machine=bool(machine))
