@@ -2,6 +2,9 @@
 
 A code is ``caveau1_``, followed by a JSON array and its CRC-32 in unpadded base64url. The checksum only detects
 mistakes in copying.
+
+A tab after the array means that the host must accept only the server's own CA. A space means the same for the code's
+address, whereas another one may lead to a proxy. The client of 0.6.0 ignores white space, but rejects more elements.
 """
 
 from __future__ import annotations
@@ -27,6 +30,10 @@ class JoinCode(NamedTuple):
     ca_mount: str
     ca_fingerprint: str
     wrapping_token: str
+    marker: bytes = b""
+
+    def requires_own_ca(self, *, is_same_address: bool) -> bool:
+        return self.marker == b"\t" or (self.marker == b" " and is_same_address)
 
 
 def decode_join_code(text: str) -> JoinCode:
@@ -38,7 +45,7 @@ def decode_join_code(text: str) -> JoinCode:
         raw = urlsafe_b64decode(code.removeprefix(_PREFIX) + "==")
         payload, checksum = raw[:-4], raw[-4:]
         if zlib.crc32(payload).to_bytes(4) == checksum:
-            decoded = JoinCode(*json.loads(payload))
-            if all(isinstance(value, str) and value.isprintable() for value in decoded):
-                return decoded
+            fields = json.loads(payload)
+            if all(isinstance(value, str) and value.isprintable() for value in fields):
+                return JoinCode._make([*fields, payload[len(payload.rstrip()) :]])
     raise CommandError("The join code is incomplete or damaged. Copy all of it, and try again.", 1)

@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
+from .. import terminal
 from ..client import Client, ClientError
 from ..errors import CommandError
 from ..invocation import Invocation
@@ -29,23 +30,29 @@ def _print_report(run: Invocation, report: dict[str, Any], verb: str, pronoun: s
         f"{verb} {report['name']}. Revoked sessions: {report['revoked_sessions']}. "
         f"Revoked leases: {report['revoked_leases']}."
     )
-    remaining = [f"{item['kind']} {item['name']}".strip() + f": {item['reason']}" for item in report["not_revoked"]]
-    for heading, lines in (
-        ("Disabled webhooks", report["disabled_webhooks"]),
-        ("Not revoked", remaining),
-        (f"Rotate these secrets, which {pronoun} could read", report["readable_secrets"]),
-    ):
-        if lines:
-            run.echo(f"\n{heading}:\n" + "\n".join(f"  {printable(line)}" for line in lines))
+    for section in report_sections(report, pronoun):
+        run.echo(f"\n{section}")
     return 0
 
 
+def report_sections(report: dict[str, Any], pronoun: str) -> list[str]:
+    items = report.get("not_revoked", ())
+    sections = {
+        "Disabled webhooks": report.get("disabled_webhooks"),
+        "Not revoked": [f"{item['kind']} {item['name']}".strip() + f": {item['reason']}" for item in items],
+        f"Rotate these secrets, which {pronoun} could read": report.get("readable_secrets"),
+    }
+    return ["\n  ".join([f"{heading}:", *map(printable, lines)]) for heading, lines in sections.items() if lines]
+
+
 def extract_data(run: Invocation, response: dict[str, Any] | None) -> dict[str, Any]:
-    """Print the warnings of a response, and return its data. A wrapped response is printed and stops the command."""
+    """Print a response's warnings and notice, and return its data. A wrapped one is printed and stops the command."""
     if response and response.get("wrap_info"):
         raise CommandError("", run.print_secret(response))
     run.print_warnings(response)
     data: dict[str, Any] = (response or {}).get("data") or {}
+    if data.get("notice") and run.is_table:
+        terminal.warn(printable(data["notice"]))
     return data
 
 

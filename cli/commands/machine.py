@@ -19,6 +19,7 @@ from .identity_output import (
     link_base,
     print_removal,
     printable,
+    report_sections,
 )
 from .machine_join import JOIN, is_unprotected, sync_advice
 
@@ -50,6 +51,8 @@ def new_code(run: Invocation) -> int:
     with run.on_error(f"Error creating a join code for {run.args[0]}"):
         body = _code_fields(run) | {"revoke": revoke}
         code = extract_data(run, run.client.write(f"{_machine_path(run)}/join-code", body))
+    for section in report_sections(code, "it"):
+        terminal.warn(f"{section}\n")  # not on standard output, from which scripts take the code
     message = "Created a join code. Earlier credentials " + ("are revoked." if revoke else "stay valid.")
     return run.print_once(lambda: _print_code(run, code, message, []))
 
@@ -116,7 +119,8 @@ def _mount_field(run: Invocation) -> dict[str, Any]:
 def _code_fields(run: Invocation) -> dict[str, Any]:
     ttl = run.flags.get_int("ttl")
     address = run.client.settings.address.text if run.client.settings.dry_run_format else link_base(run)
-    return _mount_field(run) | {"address": address} | ({"ttl": ttl // durations.SECOND} if ttl else {})
+    fields = _mount_field(run) | {"address": address} | ({"ttl": ttl // durations.SECOND} if ttl else {})
+    return fields | ({"ca": ca} if (ca := run.flags.get_string("ca")) else {})
 
 
 def _example_secrets(run: Invocation, entity_id: str, paths: list[str]) -> list[str]:
@@ -173,6 +177,7 @@ def _access(machine: dict[str, Any]) -> str:
 
 
 _MOUNT = Flag("mount", "string", "Path of the AppRole auth method. The default is approle.", default="approle")
+_CA = Flag("ca", "string", 'Which CAs the host accepts: "server" for the server\'s own, or "system" for public ones.')
 _TTL = Flag("ttl", "duration", "Time until the join code expires, at most 7 days. The default is 1 hour.")
 
 MACHINE = Group(
@@ -196,6 +201,7 @@ MACHINE = Group(
             field=True,
             mixes_flags=True,
             flags=(
+                _CA,
                 _MOUNT,
                 Flag("policy", "strings", "Name of a policy, for access to other secrets engines. May be repeated."),
                 Flag("read", "strings", "KV secret that it may read, or a folder with a final slash. May be repeated."),
@@ -221,7 +227,7 @@ MACHINE = Group(
             formats=True,
             field=True,
             mixes_flags=True,
-            flags=(_MOUNT, Flag("revoke", "bool", "Revoke its earlier credentials, join codes and tokens."), _TTL),
+            flags=(_CA, _MOUNT, Flag("revoke", "bool", "Revoke its credentials, codes, tokens and webhooks."), _TTL),
         ),
         Command(
             "remove",

@@ -80,6 +80,8 @@ def _choose_server(run: Invocation, code: JoinCode) -> MachineCredential:
     address = transport.parse_address(run.flags.get_string("address") or code.address)
     if address.scheme == "unix":
         raise CommandError("The server's address must start with https:// or http://.", 1)
+    if address.scheme != "https" and _requires_own_ca(address, code):
+        raise CommandError("This join code requires the server's own CA, so the address must start with https://.", 1)
     if is_unprotected(address) and not run.flags.get_bool("allow-http"):
         raise CommandError(
             f"{address.text} does not use TLS, so this host cannot verify the server. If the network is encrypted, "
@@ -124,8 +126,12 @@ def _trust_options(run: Invocation, server: MachineCredential, code: JoinCode) -
     address = transport.parse_address(server.address)
     if code.ca_fingerprint and (pem := fetch_pinned_ca(address, code.ca_mount, code.ca_fingerprint, _TIMEOUT_SECONDS)):
         yield server._replace(ca_pem=pem, ca_mount=code.ca_mount, ca_fingerprint=code.ca_fingerprint)
-    # The server cannot know whether a reverse proxy presents a public certificate in place of its own.
-    yield server
+    if not _requires_own_ca(address, code):
+        yield server
+
+
+def _requires_own_ca(address: transport.Address, code: JoinCode) -> bool:
+    return code.requires_own_ca(is_same_address=address.text == transport.parse_address(code.address).text)
 
 
 def _verify_server(run: Invocation, server: MachineCredential, code: JoinCode) -> MachineCredential:
@@ -142,10 +148,12 @@ def _verify_server(run: Invocation, server: MachineCredential, code: JoinCode) -
             reasons.append(str(e.__cause__).partition("\n")[0])
             continue
         return option
+    reasons.append("it does not have the CA that the code names")
     raise CommandError(
         f"Cannot verify the server at {server.address}, so the join code was not sent: {reasons[0]}\n"
         "Check that the server is unsealed, and that this host's clock is correct. If the certificate is from a "
-        "private CA other than the server's own, add -ca-cert=FILE."
+        "private CA other than the server's own, add -ca-cert=FILE. If it is from a public CA, create a code with "
+        "-ca=system."
     )
 
 

@@ -23,9 +23,10 @@ from ...storage.store import MAX_ATTEMPTS, Store
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
-from ..access.tokens.entry import UNKNOWN_LOGIN
+from ..access.tokens.entry import UNKNOWN_LOGIN, login_key
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
+from .issued_join_codes import IssuedJoinCodes
 from .mfa.changes import remove_factors
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
@@ -39,6 +40,12 @@ _UNCOUNTED_WARNING: Final = (
     f"The user has more than {MAX_EXAMINED_TOKENS:,} tokens, so not all sessions were counted. All of them are "
     "rejected from now on, and are deleted in the background."
 )
+UNTRACKED_NOTICE: Final = (
+    "This does not revoke the orphan tokens, wrapping tokens, secret IDs, certificates or logins that the account may "
+    "have created, and the secrets that it has read stay known. After a theft, look for them in the audit log."
+)
+"""Nothing records who created these, and past permissions are unknown, so every revocation of an account says this.
+It is not a warning, because clients take those to mean that a step was skipped."""
 
 
 class Event(Enum):
@@ -49,6 +56,7 @@ class Event(Enum):
     PASSWORD_CHANGED = "Change password", "`caveau user change-password`, unless `-keep-sessions` is set"
     PASSWORD_RESET = "Reset password", "`caveau user reset-password`, or **Reset password**"
     LOST_PHONE = "Lost phone", "`caveau user lost-phone`, or **Lost phone**"
+    MACHINE_REVOKED = "Revoke machine", "`caveau machine new-code -revoke`"
     PASSWORD_OVERWRITTEN = (
         "Overwrite password",
         "`auth/userpass/users/NAME` gets a different password or is deleted, or an AppRole is deleted.",
@@ -118,6 +126,7 @@ class CredentialRevoker:
 
     _namespace: Namespace
     _store: Store
+    _tokens: TokenStore
     _identity: IdentityStore
     _sessions: Sessions
     _session_revocations: SessionRevocations
@@ -140,7 +149,8 @@ class CredentialRevoker:
         """
         r = Revocation(self._identity.view(req), entity, mounts, req, is_own)
         # Batch tokens have no accessor. The other events revoke them regardless, since an attacker may hold one.
-        if event is Event.SESSIONS_REVOKED and not (is_own or Subrequests(req).may("update", REVOKE_PATH, _ANY)):
+        needs_any_accessor = event in (Event.SESSIONS_REVOKED, Event.MACHINE_REVOKED)
+        if needs_any_accessor and not (is_own or Subrequests(req).may("update", REVOKE_PATH, _ANY)):
             r.keeps_batch = True
             r.warnings.append(f"Batch tokens were not revoked, because that requires {REVOKE_PATH} for any accessor.")
         if event in TOKEN.revoked_by:
@@ -225,6 +235,11 @@ class CredentialRevoker:
         for entity_id in r.entity_ids:
             self._identity.issuer_generations.advance(r.view, entity_id)
 
+    async def _revoke_join_codes(self, r: Revocation) -> None:
+        assert r.req is not None
+        for entity_id in {*r.entity_ids, *r.entity.merged}:
+            await IssuedJoinCodes(self._namespace, entity_id, self._tokens).revoke(root_view(r.req))
+
     async def _remove_factors(self, r: Revocation) -> None:
         assert r.req is not None
         await remove_factors(self._identity, r.req, r.entity.id)
@@ -232,6 +247,9 @@ class CredentialRevoker:
     async def _revoke_webhooks(self, r: Revocation) -> None:
         assert r.req is not None
         owners = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
+        if r.mounts is not None:  # The entity's other logins keep their webhooks.
+            logins = [login_key(a.mount_accessor, a.name) for a in r.entity.aliases if r.covers(a.mount_accessor)]
+            owners = {f"{id_}/{key}" for id_ in owners for key in (*logins, UNKNOWN_LOGIN)}
         for entity, _, login in r.scopes[1:]:  # see ``Webhook.logins``
             owners |= {f"{id_}/{key}" for id_ in (entity.id, *entity.merged) for key in (login, UNKNOWN_LOGIN)}
         for owner in owners:
@@ -254,8 +272,9 @@ async def _revoke_all_tokens(store: Store, tokens: TokenStore, prefixes: Sequenc
             after = keys[-1]
 
 
-_ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, Event.PASSWORD_RESET, Event.LOST_PHONE}
-_RECOVERY: Final = {Event.PASSWORD_RESET, Event.LOST_PHONE}  # an attacker may have had the account
+_RECOVERY: Final = {Event.PASSWORD_RESET, Event.LOST_PHONE}
+_THEFT: Final = {*_RECOVERY, Event.MACHINE_REVOKED}  # an attacker may have had the account
+_ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, *_THEFT}
 _LOGIN_REMOVED: Final = {Event.PASSWORD_OVERWRITTEN, Event.ALIAS_REMOVED}
 _DELETION: Final = {Event.DELETED, Event.OFFBOARDED}
 _ID_REMOVED: Final = {*_DELETION, Event.MERGED}
@@ -336,9 +355,16 @@ KINDS: Final = (
     Kind(
         "Invitation that the user issued",
         "A user who may set another user's password",
-        revoked_by={*_RECOVERY, Event.DISABLED, Event.OFFBOARDED},
+        revoked_by={*_THEFT, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._withdraw_issued_invitations,
         invalid_after={*_ID_REMOVED, Event.REPAIRED},
+    ),
+    Kind(
+        "Unused join code that the user issued",
+        "A user who may generate a machine's secret ID",
+        revoked_by={*_THEFT, *_DELETION, Event.DISABLED},
+        revoke=CredentialRevoker._revoke_join_codes,
+        invalid_after={Event.REPAIRED},
     ),
     Kind(
         "Passkey in place of a password",
@@ -357,7 +383,7 @@ KINDS: Final = (
     Kind(
         "Webhook",
         "A token that may write the webhook and subscribe to its events",
-        revoked_by={*_RECOVERY, Event.OFFBOARDED},
+        revoked_by={*_THEFT, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_webhooks,
         invalid_after={Event.DELETED},
         suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},

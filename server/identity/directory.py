@@ -64,6 +64,14 @@ class Directory(Folder[T]):
         """Return the accessors of the mounts that have aliases, including mounts that no longer exist."""
         return [folder.removesuffix("/") for folder in await view.list(self._alias_names)]
 
+    async def on_mount(self, view: ReadView, accessor: str) -> AsyncIterator[T]:
+        """Yield the record of each alias on a mount."""
+        prefix, yielder = f"{self._alias_names}{accessor}/", CooperativeYield()
+        for name in await view.list(prefix):
+            await yielder.maybe_yield()
+            if (record := await self._get_by_index(view, prefix + name)) is not None:
+                yield record
+
     async def by_alias_id(self, view: ReadView, id_: str) -> T | None:
         return await self._get_by_index(view, self._aliases + id_)
 

@@ -5,16 +5,41 @@ from __future__ import annotations
 import hashlib
 import zlib
 from base64 import urlsafe_b64encode
+from collections.abc import Mapping
 from typing import NamedTuple
+from urllib.parse import urlsplit
 
 import orjson
 
+from ...framework.errors import InvalidRequest
+
+_REQUIRED_AT_ADDRESS, _REQUIRED = b" ", b"\t"
+_PROXY_HEADERS = frozenset({"forwarded", "via", "x-forwarded-for", "x-forwarded-proto", "x-real-ip"})
+
 
 class ServerCa(NamedTuple):
-    """The PKI mount that issues the listener's certificate, and its chain in PEM. Both are empty for another CA."""
+    """The PKI mount that issues the listener's certificate, and its chain in PEM. Both are empty for another CA.
+
+    ``port`` is that of the listener, unless it is configured for a proxy. ``marker`` says if hosts must require the CA.
+    """
 
     mount: str = ""
     chain: bytes = b""
+    port: str = ""
+    marker: bytes = b""
+
+    def for_code(self, address: str, choice: str, headers: Mapping[str, str]) -> ServerCa:
+        """Return what a host must expect at ``address``, given the parameter ``ca``. Raises InvalidRequest."""
+        url = urlsplit(address)
+        if choice not in ("", "server", "system"):
+            raise InvalidRequest("ca must be server or system")
+        if (choice and url.scheme != "https") or (choice == "server" and not self.chain):
+            raise InvalidRequest("ca needs an HTTPS address, and server also a certificate from the server's own CA")
+        if choice == "system" or url.scheme != "https" or not self.chain:
+            return ServerCa()
+        # A reverse proxy may present a public certificate in place of the server's.
+        is_direct = str(url.port or 443) == self.port and _PROXY_HEADERS.isdisjoint(map(str.lower, headers))
+        return self._replace(marker=_REQUIRED if choice else _REQUIRED_AT_ADDRESS if is_direct else b"")
 
     def fingerprint(self) -> str:
         """Return the SHA-256 hash of the topmost CA's public key (RFC 7469), which a renewal does not change."""
@@ -28,5 +53,5 @@ class ServerCa(NamedTuple):
 
 
 def encode_join_code(name: str, address: str, namespace: str, ca: ServerCa, wrapping_token: str) -> str:
-    payload = orjson.dumps([name, address, namespace, ca.mount, ca.fingerprint(), wrapping_token])
+    payload = orjson.dumps([name, address, namespace, ca.mount, ca.fingerprint(), wrapping_token]) + ca.marker
     return "caveau1_" + urlsafe_b64encode(payload + zlib.crc32(payload).to_bytes(4)).decode().rstrip("=")

@@ -11,7 +11,7 @@ from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
 from .accounts import Accounts
 from .base import EntityId
-from .credentials import CredentialRevoker, Event
+from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .mfa.enforcer import MfaEnforcer
 from .mfa.status import TwoFactor
 from .mfa_records import PASSKEY_METHOD_ID
@@ -52,7 +52,7 @@ class LostPhoneRoutes(RouteGroup):
         for method_id in await self._required_methods(req, entity, set(methods)):
             data = {"method_id": method_id, "entity_id": entity.id}
             new_keys.append((await subrequests.send("update", f"{_TOTP_PATH}/admin-generate", data)).data)
-        result = {"new_keys": new_keys, "revoked_sessions": revoked.sessions}
+        result = {"new_keys": new_keys, "notice": UNTRACKED_NOTICE, "revoked_sessions": revoked.sessions}
         return Response(result | ({"passkey_only": True} if passkey_only else {}), warnings=revoked.warnings)
 
     async def _required_methods(self, req: CoreRequest, entity: Entity, totp_methods: set[str]) -> list[str]:

@@ -23,12 +23,15 @@ from ...storage.store import Store
 from ..access.requests.privileged import root_view, transactional
 from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
+from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests
 from ..access.requests.wrapping import Wrapping
+from ..access.tokens.tokens import TokenEntry, TokenStore
 from ..config.public_address import parse_url
 from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
-from .credentials import CredentialRevoker, Event
+from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from .issued_join_codes import IssuedJoinCodes
 from .join_codes import ServerCa, encode_join_code
 from .machine_reports import MachineReport, MachineReports
 from .offboarding import readable_secrets
@@ -54,6 +57,10 @@ class CodeParams(MachineParams):
     address: Annotated[
         str, Field("URL at which the host reaches the server. Defaults to the public address, or else api_addr.")
     ] = ""
+    ca: Annotated[str, Field(
+        "Which CAs the host accepts: server for only the server's own, or system for only the host's. By default, it "
+        "is the server's own if the address has the port of its listener and there is no proxy, and otherwise either."
+    )] = ""  # fmt: skip
     ttl: Annotated[int, Field("Time until the join code expires, at most 7 days.", SECONDS)] = 3600
 
 
@@ -63,7 +70,7 @@ class NewMachineParams(CodeParams):
 
 
 class NewCodeParams(CodeParams):
-    revoke: Annotated[bool, Field("Revoke the machine's earlier secret IDs, join codes and sessions.")] = False
+    revoke: Annotated[bool, Field("Revoke the machine's earlier secret IDs, codes, sessions and webhooks.")] = False
 
 
 class ListParams(Params):
@@ -97,6 +104,8 @@ class _Machine(NamedTuple):
 class MachineRoutes(RouteGroup):
     store: Store
     router: Router
+    routing: Routing
+    tokens: TokenStore
     identity: IdentityStore
     sessions: Sessions
     revoker: CredentialRevoker
@@ -201,19 +210,21 @@ class MachineRoutes(RouteGroup):
         """Return a new join code for a machine. It contains a wrapping token for the role ID and a new secret ID.
 
         The caller must also be allowed to read the AppRole and its role ID, and to generate a secret ID. Revoking
-        requires the role's secret-id-accessor/destroy, and auth/token/revoke-accessor.
+        requires the role's secret-id-accessor/destroy, and auth/token/revoke-accessor. The response then
+        also lists the disabled webhooks, and the secrets that the machine could read.
         """
         machine, warnings = await self._find(req, self._mount(p.mount), p.name), list[str]()
+        revoked = Response({})
         if p.revoke:
             await _destroy_secret_ids(req, machine)
-            warnings += (await self._revoke_sessions(req, machine))[1] + await _detached_entity_warnings(req, machine)
+            revoked = await self._revoke(req, machine, includes_current=True)
         else:
             forbid_revocation_quota(req.logical_request)
         if machine.role["secret_id_ttl"] or machine.role["secret_id_num_uses"]:
             warnings.append(
                 f"The host will lose its access, because {machine.role_path} sets secret_id_ttl or secret_id_num_uses."
             )
-        return Response(await self._issue_code(req, machine, p), warnings=warnings)
+        return Response(await self._issue_code(req, machine, p) | revoked.data, warnings=[*warnings, *revoked.warnings])
 
     @update("machine/{name}/remove", revokes=True)
     async def remove_machine(self, req: CoreRequest, p: MachineParams) -> Response:
@@ -223,35 +234,26 @@ class MachineRoutes(RouteGroup):
         read and delete the role, and to delete its alias. An entity that has other aliases is kept, and loses only its
         sessions from this auth method.
         """
-        machine = await self._find(req, self._mount(p.mount), p.name)
-        warnings = await _detached_entity_warnings(req, machine)
-        response = await self._remove(req, machine)
-        response.warnings = [*warnings, *response.warnings]
-        return response
-
-    async def _remove(self, req: CoreRequest, machine: _Machine) -> Response:
-        subrequests = Subrequests(req)
+        machine, subrequests = await self._find(req, self._mount(p.mount), p.name), Subrequests(req)
+        entity = machine.entity
+        is_shared = entity is not None and len(entity.aliases) > 1
         await subrequests.send("delete", machine.role_path)
-        report: dict[str, Any] = {
-            "disabled_webhooks": [], "name": machine.name, "not_revoked": [], "readable_secrets": [],
-            "revoked_leases": 0, "revoked_sessions": 0,
-        }  # fmt: skip
-        if (entity := machine.entity) is None:
-            policies = ", ".join(machine.role["token_policies"] or ()) or "none"
-            return Response(report, warnings=[
-                "The role had no entity, which is normal if it never logged in. If it did, its tokens were not "
-                f"revoked, and the secrets that it could read are not listed. Its policies were: {policies}."
-            ])  # fmt: skip
-        await subrequests.send("delete", f"identity/entity-alias/id/{machine.alias_id}")
         # The secrets are listed outside this transaction, where the role and the alias still exist.
-        if len(entity.aliases) == 1:
-            offboarded = await subrequests.send("update", f"identity/entity/id/{entity.id}/offboard")
-            offboarded.data["name"] = machine.name  # not in a copy, because the leases are added after the commit
-            return offboarded
-        report["readable_secrets"], search_warnings = await readable_secrets(req, self.store, entity)
-        report["revoked_sessions"], warnings = await self._revoke_sessions(req, machine)
-        kept = "The machine's entity and its grants were kept, because the entity has other logins."
-        return Response(report, warnings=[kept, *search_warnings, *warnings])
+        response = await self._revoke(req, machine, includes_current=is_shared)
+        response.data |= {"name": machine.name, "not_revoked": [], "revoked_leases": 0}
+        if entity is None:
+            return response
+        await subrequests.send("delete", f"identity/entity-alias/id/{machine.alias_id}")
+        if is_shared:
+            kept = "The machine's entity and its grants were kept, because the entity has other logins."
+            return Response(response.data, warnings=[kept, *response.warnings])
+        offboarded = await subrequests.send("update", f"identity/entity/id/{entity.id}/offboard")
+        report = offboarded.data  # not a copy, because the leases are added after the commit
+        report["name"] = machine.name
+        report["revoked_sessions"] += response.data["revoked_sessions"]
+        for name in ("disabled_webhooks", "readable_secrets"):
+            report[name] = sorted({*report[name], *response.data[name]})
+        return Response(report, warnings=[*dict.fromkeys([*response.warnings, *offboarded.warnings])])
 
     def _mounts(self) -> list[Mount]:
         """An external plugin can have the same type, but its requests cannot be part of a transaction."""
@@ -309,16 +311,42 @@ class MachineRoutes(RouteGroup):
             times += [rfc3339(token.creation_time) for token in tokens if token.path == f"{mount.point}login"]
         return max(times, default=None)
 
-    async def _revoke_sessions(self, req: CoreRequest, machine: _Machine) -> tuple[int, list[str]]:
-        """Revoke the sessions from the machine's auth method. Returns their number, and warnings."""
-        if machine.entity is None:
-            return 0, []
-        # An entity with other aliases may be a user, whose other sessions must stay valid.
-        mounts = {machine.mount.entry.accessor} if len(machine.entity.aliases) > 1 else None
-        revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, machine.entity, mounts)
-        if revoked.keeps_batch:  # The caller would otherwise believe that the old host is locked out.
-            raise PermissionDenied(hint=f"this request requires the capability update for {REVOKE_PATH}")
-        return revoked.sessions, revoked.warnings
+    async def _revoke(self, req: CoreRequest, machine: _Machine, *, includes_current: bool) -> Response:
+        """Revoke what the logins with the machine's role have obtained, and report what they could read.
+
+        Each role ID has its own entity. ``includes_current`` adds the current one to those of the earlier role IDs.
+        """
+        entities, accessor = await self._former_entities(machine), machine.mount.entry.accessor
+        warnings = await _unknown_token_warnings(req, machine, entities)
+        secrets, webhooks, sessions = set[str](), set[str](), 0
+        for entity in [*entities, *([machine.entity] if includes_current and machine.entity else [])]:
+            readable, search_warnings = await readable_secrets(req, self.store, entity)
+            # An entity with other aliases may be a user, whose other sessions must stay valid.
+            mounts = {accessor} if len(entity.aliases) > 1 else None
+            revoked = await self.revoker.revoke(req, Event.MACHINE_REVOKED, entity, mounts)
+            if revoked.keeps_batch:  # The caller would otherwise believe that the old host is locked out.
+                raise PermissionDenied(hint=f"this request requires the capability update for {REVOKE_PATH}")
+            secrets.update(readable)
+            webhooks.update(revoked.webhooks)
+            sessions += revoked.sessions
+            warnings += search_warnings + revoked.warnings
+        report = {
+            "disabled_webhooks": sorted(webhooks),
+            "notice": UNTRACKED_NOTICE,
+            "readable_secrets": sorted(secrets),
+            "revoked_sessions": sessions,
+        }
+        return Response(report, warnings=[*dict.fromkeys(warnings)])
+
+    async def _former_entities(self, machine: _Machine) -> list[Entity]:
+        """Return the entities of the role's earlier role IDs. Only a login sets the metadata of an alias."""
+        accessor, current_id = machine.mount.entry.accessor, machine.entity.id if machine.entity else ""
+        return [
+            entity
+            async for entity in self.identity.entities.on_mount(IntactView(self.store), accessor)
+            if entity.id != current_id
+            and any((a.mount_accessor, a.metadata.get("role_name")) == (accessor, machine.name) for a in entity.aliases)
+        ]
 
     async def _issue_code(self, req: CoreRequest, machine: _Machine, p: CodeParams) -> dict[str, Any]:
         """Generate and wrap a secret ID, and return the response data with its join code."""
@@ -330,7 +358,12 @@ class MachineRoutes(RouteGroup):
         secret_id = await subrequests.send("update", path, {"metadata": f'{{"{JOIN_CODE_METADATA_KEY}": "true"}}'})
         credential = Response(secret_id.data | role_id | {"mount": machine.mount.entry.path})
         wrapped = existing((await self.wrapping.wrap(root_view(req), credential, path, p.ttl, req.id)).wrap_info)
-        ca = await self.server_ca() if address.startswith("https:") else ServerCa()
+        token, _ = await self.wrapping.look_up(root_view(req), wrapped.token)
+        for entity_id, namespace_id in ((req.caller.entity_id, req.caller.namespace), *req.caller.creators):
+            if entity_id:
+                home = self.routing.tree.of_token(TokenEntry(namespace=namespace_id))
+                await IssuedJoinCodes(home, entity_id, self.tokens).add(root_view(req), token.key)
+        ca = (await self.server_ca()).for_code(address, p.ca, req.logical_request.headers)
         return {
             "address": address,
             "expire_time": rfc3339(int(wrapped.creation_time + wrapped.ttl)),
@@ -356,20 +389,26 @@ async def _visible_role_names(req: CoreRequest, mount: Mount, warnings: dict[str
     return visible
 
 
-async def _detached_entity_warnings(req: CoreRequest, machine: _Machine) -> list[str]:
-    """Warn if the entity machine-NAME is not the role's, for example after a change of the role ID.
+async def _unknown_token_warnings(req: CoreRequest, machine: _Machine, former: list[Entity]) -> list[str]:
+    """Warn about tokens that no alias connects with the role, for example because the alias was deleted.
 
-    Its tokens are not revoked, because only the name suggests that it has belonged to this machine.
+    Those of the entity machine-NAME are not revoked, because only the name suggests that it was this machine's.
     """
-    name = f"machine-{machine.name}"
+    name, known_ids = f"machine-{machine.name}", {entity.id for entity in (machine.entity, *former) if entity}
     with suppress(NotFound, PermissionDenied):
         entity_id = (await Subrequests(req).send("read", f"identity/entity/name/{name}")).data["id"]
-        if machine.entity is None or machine.entity.id != entity_id:
+        if entity_id not in known_ids:
             return [
                 f"The tokens of the entity {name} were not revoked, because it has no alias for the current role ID. "
                 f"If it has belonged to this machine, run: caveau write -f identity/entity/id/{entity_id}/offboard"
             ]
-    return []
+    if known_ids:
+        return []
+    policies = ", ".join(machine.role["token_policies"] or ()) or "none"
+    return [
+        "The role had no entity, which is normal if it never logged in. If it did, its tokens were not revoked, and "
+        f"the secrets that it could read are not listed. Its policies were: {policies}."
+    ]
 
 
 async def _secret_id_accessors(req: CoreRequest, machine: _Machine, limit: int) -> list[str]:

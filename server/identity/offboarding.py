@@ -30,7 +30,7 @@ from ..mounts.mounts import Mount
 from ..mounts.route_groups import RouteGroup
 from .accounts import Accounts
 from .base import EntityId
-from .credentials import CredentialRevoker, Event
+from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .mfa.changes import missing_permission
 from .mfa.requirements import Requirements
 from .oidc.records import OidcCollections
@@ -93,6 +93,7 @@ class OffboardingRoutes(RouteGroup):
             "disabled_webhooks": revoked.webhooks,
             "name": entity.name,
             "not_revoked": [*remaining, *pending.values()],
+            "notice": UNTRACKED_NOTICE,
             "readable_secrets": secrets,
             "revoked_leases": 0,
             "revoked_sessions": revoked.sessions,

@@ -14,7 +14,7 @@ from ..access.tokens.entry import TokenEntry
 from ..mounts.route_groups import RouteGroup
 from .accounts import Accounts
 from .base import EntityId
-from .credentials import CredentialRevoker, Event
+from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .records import Entity
 from .sessions import Scope, Sessions
 from .store import IdentityStore
@@ -99,7 +99,9 @@ class SessionRoutes(RouteGroup):
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
             if not (is_own or revoked.sessions or revoked.keeps_batch):
                 await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
-            remaining = {"batch_tokens_kept": True} if revoked.has_batch else {}
+            remaining: dict[str, object] = {"batch_tokens_kept": True} if revoked.has_batch else {}
+            if not is_own:
+                remaining["notice"] = f"{UNTRACKED_NOTICE} Its webhooks, invitations and join codes stay valid too."
             return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)

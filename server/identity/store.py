@@ -14,6 +14,7 @@
     identity/entity-grants/<mount uuid>/<id>       marks an entity that has KV grants in this mount
     identity/group-grants/<mount uuid>/<id>        the same for a group
     identity/invitation/<id>                       the pending Invitation of an entity
+    identity/issued-join-codes/<id>                see issued_join_codes.py
     identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
     identity/former-login...                       see former_logins.py
     identity/generation/...                        see generations.py

@@ -19,7 +19,7 @@ from ..mounts.mounts import Mount, Router
 from ..mounts.route_groups import RouteGroup
 from .accounts import Accounts
 from .base import EntityId
-from .credentials import CredentialRevoker, Event
+from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .invitations import Invitations
 from .mfa.changes import Change, as_administrator, change_factors, missing_permission
 from .mfa.self_service import SelfService
@@ -151,7 +151,8 @@ class UserRoutes(RouteGroup):
             passkeys = await identity.passkeys_of(req, entity.id)
             await change_factors(self.identity, req, entity.id, as_administrator, remove_passkeys=passkeys)
         result |= await identity.passkeys.wire(self.identity.view(req), entity.id)
-        response = Response(result | {"revoked_sessions": revoked.sessions}, warnings=revoked.warnings)
+        result |= {"notice": UNTRACKED_NOTICE, "revoked_sessions": revoked.sessions}
+        response = Response(result, warnings=revoked.warnings)
         # Most users have tried several passwords, and may be locked out, before they request a new one.
         try:
             unlock = f"sys/locked-users/{mount.entry.accessor}/unlock/{username}"

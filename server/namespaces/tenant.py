@@ -276,7 +276,7 @@ class Tenant:
         from ..identity.credentials import CredentialRevoker
 
         return CredentialRevoker(
-            self.namespace, self.store, self.identity, self.sessions, self.session_revocations,
+            self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations,
             partial(self.hooks.webhooks_owned_by, self.namespace), partial(self.hooks.disable_webhooks, self.namespace),
         )  # fmt: skip
 

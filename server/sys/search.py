@@ -90,6 +90,11 @@ class SearchRoutes(RouteGroup):
         reader = await EntityAccess.of(self.inspector, self.tokens_of, req, p.readable_by) if p.readable_by else None
         if reader is not None and reader.reaches_child_namespaces():
             warnings.append("The entity also has permissions in child namespaces, whose secrets are not listed.")
+        if reader is not None and (engines := reader.other_engines()):
+            warnings.append(
+                f"Only KV secrets are listed. The entity also has permissions at {', '.join(engines)}, where it may "
+                "have obtained static passwords, keys or certificates."
+            )
         if reader is not None and reader.uncertain_mounts:
             warnings.append(
                 f"The list of secrets may be incomplete: logins at {', '.join(reader.uncertain_mounts)} may have had "

@@ -19,7 +19,7 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
-from ...framework.toolkit.kv_backend import noop_handler
+from ...framework.toolkit.kv_backend import KvBackend, noop_handler
 from ..access.policy import ACL
 from ..access.policy.merged_rule import OPERATIONS
 from ..access.policy.parse import Rule
@@ -172,6 +172,16 @@ class EntityAccess:
                 uncertain.add(mount.point)
         acls = [await inspector.policy_acl(names, profile) for names in policy_sets]
         return cls(inspector, tuple(acls), tuple(sorted(uncertain)))
+
+    def other_engines(self) -> list[str]:
+        """Return the secrets engines other than KV on which the entity has any permission."""
+        return [
+            mount.point
+            for mount in self.inspector.routing.mounts()
+            if not mount.point.startswith(("auth/", "cubbyhole/", "identity/", "sys/"))
+            and not issubclass(mount.engine_class, KvBackend)
+            and any(acl.grants_under(mount.point) for acl in self.acls)
+        ]
 
     def reaches_child_namespaces(self) -> bool:
         current = self.inspector.routing.namespace

@@ -111,7 +111,9 @@ async def _server_ca(s: Scope) -> ServerCa:
         mount = root.router.get(f"{listener.tls_acme_ca_directory.strip('/')}/")
         if mount is not None and mount.entry.type == "pki":
             with suppress(InvalidRequest, NotFound):  # it has no issuer yet
-                return ServerCa(mount.point, (await mount.call_engine(root.store, "read", "ca_chain")).body or b"")
+                chain = (await mount.call_engine(root.store, "read", "ca_chain")).body or b""
+                port = "" if listener.x_forwarded_for_authorized_addrs else listener.address.rpartition(":")[2]
+                return ServerCa(mount.point, chain, port)
     return ServerCa()
 
 

@@ -13,6 +13,7 @@ import hvac
 import pytest
 from caveau.cli.client import ClientError
 from caveau.cli.errors import CommandError
+from caveau.cli.join_code import decode_join_code
 from caveau.cli.machine_credentials import MachineCredential, load_credential
 from caveau.framework.tls import certificates
 from caveau.server.identity.join_codes import ServerCa, encode_join_code
@@ -207,3 +208,16 @@ def test_the_vault_agent_uses_the_same_role(caveau, add, home, monkeypatch):
         monkeypatch.delenv(name)
     subprocess.run([find("vault"), "agent", "-config=agent.json", "-exit-after-auth"], cwd=home, check=True, timeout=90)
     assert (home / "password").read_text() == "hunter2"
+
+
+def test_a_code_for_the_servers_own_port_requires_its_ca(caveau, add, site):
+    def requires_own_ca(*flags):
+        code = caveau("machine", "new-code", "strict", "-field=join_code", *flags).out
+        return decode_join_code(code).requires_own_ca(is_same_address=True)
+
+    add("strict")
+    assert requires_own_ca()
+    assert not requires_own_ca("-header=X-Forwarded-For=192.0.2.1")
+    assert not requires_own_ca("-ca=system")
+    code = caveau("machine", "new-code", "strict", "-field=join_code", "-ca=server").out
+    assert "must start with https" in caveau("machine", "join", f"-address={site[0].address}", stdin=code).err

@@ -125,6 +125,13 @@ class User:
             uses.append(partial(self.server.post, accept, token=user["invitation"]["token"], password="mine"))
         return uses
 
+    async def join_code(self):
+        uses = []
+        for namespace in ("", "team/"):
+            code = await self.post(f"{namespace}identity/machine/app/join-code", address="https://caveau.example")
+            uses.append(partial(self.server.post, "sys/wrapping/unwrap", code["wrapping_token"]))
+        return uses
+
     async def passkey(self):
         return [partial(self.server.passkey_login, await self.server.add_passkey(token=self.session))]
 
@@ -180,6 +187,7 @@ OBTAIN = {
     "OIDC access token without a refresh token": User.access_token,
     "Invitation for the user": User.invitation,
     "Invitation that the user issued": User.issued_invitation,
+    "Unused join code that the user issued": User.join_code,
     "Passkey in place of a password": User.passkey,
     "Second factor: TOTP key, recovery code or passkey": User.second_factor,
     "Webhook": User.webhook,
@@ -272,6 +280,8 @@ async def server(monkeypatch):
         "team/sys/auth/guests": {"type": "userpass"},
         "sys/auth/approle": {"type": "approle"},
         "auth/approle/role/app": {"role_id": "app"},
+        "team/sys/auth/approle": {"type": "approle"},
+        "team/auth/approle/role/app": {},
         "sys/mounts/ssh": {"type": "ssh"},
         "ssh/roles/nas": {"key_type": "otp", "default_user": "ann", "cidr_list": "10.0.0.0/8"},
         "identity/oidc/key/fast": {"algorithm": "ES256", "allowed_client_ids": "*"},
@@ -301,7 +311,9 @@ async def check(server, uses, event, *, undone):
 
 @pytest.mark.parametrize(
     ("event", "undone"),
-    [(event, False) for event in Event] + [(event, True) for event in (*UNDO_FOR_EACH_USER, *UNDO_FOR_ALL_USERS)],
+    # A machine has no password. See test_revocation_table.py.
+    [(event, False) for event in Event if event is not Event.MACHINE_REVOKED]
+    + [(event, True) for event in (*UNDO_FOR_EACH_USER, *UNDO_FOR_ALL_USERS)],
 )
 async def test_an_event_revokes_what_the_table_says(server, tmp_path, event, undone):
     users, uses = await obtain_all(server)

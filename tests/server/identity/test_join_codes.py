@@ -13,10 +13,17 @@ CODE = encode_join_code("nas", "https://caveau.example", "team/", ServerCa(), "t
 
 def test_a_code_survives_line_breaks_but_no_truncation():
     decoded = decode_join_code(f"  {CODE[:30]}\r\n  {CODE[30:]}\n")
-    assert decoded == ("nas", "https://caveau.example", "team/", "", "", "token")
+    assert decoded == ("nas", "https://caveau.example", "team/", "", "", "token", b"")
     for length in range(len(CODE)):
         with pytest.raises(CommandError, match=r"incomplete|not a join code"):
             decode_join_code(CODE[:length])
+
+
+def test_only_a_direct_connection_requires_the_servers_ca_by_default():
+    ca = ServerCa("pki/", b"chain", "8200")
+    assert ca.for_code("https://pi:8200", "", {}).marker
+    assert ca.for_code("https://pi", "", {}) == ca.for_code("https://pi:8200", "", {"Via": "1.1 Caddy"}) == ca
+    assert ca.for_code("https://pi:8200", "system", {}) == ServerCa()
 
 
 async def test_the_fingerprint_is_the_same_after_a_renewal():

@@ -8,8 +8,10 @@ from caveau.cli.join_code import decode_join_code
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from caveau.server.identity import machines
+from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
+from caveau.tests.server.identity.test_credentials import EVENTS
 
 NAS, ROLE = "identity/machine/nas", "auth/approle/role/nas"
 
@@ -70,7 +72,16 @@ async def test_a_code_works_once_and_expires(server):
 
 
 @pytest.mark.parametrize(
-    "data", [{"name": "a/role-id"}, {"name": ""}, {"ttl": "8d"}, {"address": "nas"}, {"grants": {"no/": "reader"}}]
+    "data",
+    [
+        {"name": "a/role-id"},
+        {"name": ""},
+        {"ttl": "8d"},
+        {"ca": "any"},
+        {"ca": "server"},
+        {"address": "nas"},
+        {"grants": {"no/": "reader"}},
+    ],
 )
 async def test_invalid_input_changes_nothing(server, data):
     before = await server.keys_stored()
@@ -223,12 +234,38 @@ async def test_a_role_that_never_logged_in_gets_a_code_and_can_be_removed(server
 
 @pytest.mark.parametrize("logs_in_again", [False, True])
 @pytest.mark.parametrize(("action", "data"), [("remove", {}), ("join-code", {"revoke": True})])
-async def test_tokens_from_an_earlier_role_id_are_reported(server, action, data, logs_in_again):
+async def test_tokens_from_an_earlier_role_id_are_revoked(server, action, data, logs_in_again):
     credential = await redeem(server, await add(server))
     token = await session(server, credential)
     await server.call("update", f"{ROLE}/role-id", {"role_id": "new"})
     if logs_in_again:
         await session(server, credential | {"role_id": "new"})
+    other = await session(server, await redeem(server, await add(server, name="pi")))
+    assert (await server.call("update", f"{NAS}/{action}", data)).data["readable_secrets"] == ["kv/immich"]
+    assert not await server.alive(token)
+    assert await server.alive(other)
+
+
+async def test_a_damaged_entity_of_another_machine_does_not_block_a_removal(server):
+    await add(server)
+    other = (await add(server, name="pi")).data["entity_id"]
+    await damage(server, server.tenant.identity.entities.path + other)
+    assert (await server.call("update", f"{NAS}/remove")).data["name"] == "nas"
+
+
+async def test_removing_names_the_other_engines_that_the_machine_could_use(server):
+    for engine in ("database", "transit"):
+        await server.call("update", f"sys/mounts/{engine}", {"type": engine})
+    await server.policy("shop", allow("database/static-creds/shop"))
+    await add(server, policies=["shop"])
+    assert "permissions at database/, where" in (await server.call("update", f"{NAS}/remove")).warnings[0]
+
+
+@pytest.mark.parametrize(("action", "data"), [("remove", {}), ("join-code", {"revoke": True})])
+async def test_tokens_from_a_deleted_alias_are_reported(server, action, data):
+    token = await session(server, await redeem(server, await add(server)))
+    (alias,) = (await server.call("read", "identity/entity/name/machine-nas")).data["aliases"]
+    await server.call("delete", f"identity/entity-alias/id/{alias['id']}")
     warning = (await server.call("update", f"{NAS}/{action}", data)).warnings[0]
     assert "machine-nas were not revoked" in warning
     await server.call("update", warning.split()[-1])
@@ -240,7 +277,12 @@ async def test_removing_keeps_a_user_who_shares_the_entity(server):
     merge = {"from_entity_ids": [added.data["entity_id"]], "to_entity_id": ann}
     await server.call("update", "identity/entity/merge", merge)
     machine, user = await session(server, await redeem(server, added)), await log_in(server, "ann")
+    await server.policy("default", allow("sys/events/*", "auth/token/lookup-self") + EVENTS)
+    for name, token in (("machine", machine), ("user", user)):
+        hook = {"url": "http://127.0.0.1:1/", "event_types": ["none/*"]}
+        await server.call("update", f"sys/events/webhooks/{name}", hook, token)
     response = await server.call("update", f"{NAS}/remove")
+    assert response.data["disabled_webhooks"] == ["sys/events/webhooks/machine"]
     assert response.data["readable_secrets"] == ["kv/bank"]
     assert "were kept" in response.warnings[0]
     assert await server.alive(user)

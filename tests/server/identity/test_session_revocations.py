@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+from unittest.mock import ANY
 
 import pytest
 from caveau.framework.errors import InvalidRequest, OutcomeUnknown, PermissionDenied, RateLimited, StoreError
@@ -124,7 +125,7 @@ async def test_tokens_are_rejected_before_they_are_deleted_and_the_cleanup_survi
         with pytest.raises(InvalidRequest, match="invalid accessor"):
             await server.call("update", "auth/token/renew-accessor", {"accessor": accessor})
         assert (await server.call("read", f"{ENTITY}{server.ann}/sessions")).data["total"] == 0
-        assert (await revoke_all(server)).data == {"revoked_sessions": 0}
+        assert (await revoke_all(server)).data == {"notice": ANY, "revoked_sessions": 0}
         assert len(await stored(server, "lease/id/ssh/")) == len(revoked)
         assert await is_revoking(server)
         new = [await log_in(server, "ann"), await batch_login(server)]
@@ -415,4 +416,4 @@ async def test_a_lease_parent_is_hidden_and_expires_with_its_token(server):
 async def test_the_sessions_that_sort_after_a_lease_parent_are_counted(server):
     await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, await batch_login(server))
     await log_in(server, "ann")
-    assert (await revoke_all(server)).data == {"revoked_sessions": 1}
+    assert (await revoke_all(server)).data == {"notice": ANY, "revoked_sessions": 1}

@@ -81,7 +81,7 @@ def test_revoking_no_sessions_needs_no_permission_for_accessors(api):
     ann = api.log_in("ann")
     api.write("auth/token/revoke-self", token=ann["client_token"])
     reply = api.write(f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True}, help_desk(api))
-    assert reply.data == {"revoked_sessions": 0}
+    assert (reply.data["revoked_sessions"], reply.data.get("batch_tokens_kept")) == (0, None)
 
 
 @compared_with(V0_4)

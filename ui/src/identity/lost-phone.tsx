@@ -16,6 +16,7 @@ import { ApplicationSessionsNotice } from "./application-sessions";
 import { type Entity, entityDisplayName } from "./model";
 import { NewCredentialsDisplay } from "./new-credentials";
 import { type TotpKey, TotpKeyDisplay } from "./totp-key";
+import { UntrackedNotice } from "./untracked-notice";
 import { entityOperationPath, type User } from "./users-api";
 
 interface Props {
@@ -96,6 +97,7 @@ function LostPhoneForm({ entity, isSelf, onSessionsRevoked, onClose }: Props & {
           : "If their password is saved on the phone, select Reset password afterwards."}
       </p>
       <ApplicationSessionsNotice name={name} />
+      <UntrackedNotice />
     </Form>
   );
 }

@@ -10,6 +10,7 @@ import { navigate } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
+import { UntrackedNotice } from "./untracked-notice";
 import { entityOperationPath, isUserpassAlias } from "./users-api";
 
 export interface OffboardReport {
@@ -27,14 +28,18 @@ const KIND_LABELS: Record<string, string> = {
 };
 
 /** Return the non-empty sections of a report as pairs of heading and lines. */
-function reportSections(report: OffboardReport, warnings: string[], pronoun: string): [string, string[]][] {
-  const remaining = report.not_revoked.map(
+export function reportSections(
+  report: Partial<OffboardReport>,
+  warnings: string[],
+  pronoun: string,
+): [string, string[]][] {
+  const remaining = (report.not_revoked ?? []).map(
     ({ kind, name, reason }) => `${`${KIND_LABELS[kind] ?? kind} ${name}`.trim()}: ${reason}.`,
   );
   const sections: [string, string[]][] = [
     ["Not revoked", remaining],
-    [`Rotate these secrets, which ${pronoun} could read`, report.readable_secrets],
-    ["Disabled webhooks", report.disabled_webhooks],
+    [`Rotate these secrets, which ${pronoun} could read`, report.readable_secrets ?? []],
+    ["Disabled webhooks", report.disabled_webhooks ?? []],
     ["Warnings", warnings],
   ];
   return sections.filter(([, lines]) => lines.length);
@@ -97,28 +102,38 @@ export function RemovalButton({ label, result, pronoun, nextRoute, request, chil
       {confirming ? (
         <Dialog title={label} onClose={() => setConfirming(false)}>
           {children}
+          <UntrackedNotice />
           <Form submitLabel={label} danger action={offboard} onCancel={() => setConfirming(false)} />
         </Dialog>
       ) : null}
       {report ? (
         <Dialog title={result} onClose={leave}>
           <p>This report will not be shown again.</p>
-          {report.map(([heading, lines]) => (
-            <section key={heading}>
-              <h3>{heading}</h3>
-              <ul>
-                {lines.map((line, index) => (
-                  <li key={index}>{verbatim(line)}</li>
-                ))}
-              </ul>
-            </section>
-          ))}
+          <ReportSections sections={report} />
           <div class="buttons">
             <Button label="Copy" kind="main" onClick={() => void copyToClipboard(text, "the report")} />
             <Button label="Done" onClick={leave} />
           </div>
         </Dialog>
       ) : null}
+    </>
+  );
+}
+
+export function ReportSections({ sections }: { sections: [string, string[]][] }): JSX.Element {
+  return (
+    <>
+      {" "}
+      {sections.map(([heading, lines]) => (
+        <section key={heading}>
+          <h3>{heading}</h3>
+          <ul>
+            {lines.map((line, index) => (
+              <li key={index}>{verbatim(line)}</li>
+            ))}
+          </ul>
+        </section>
+      ))}
     </>
   );
 }

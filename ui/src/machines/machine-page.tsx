@@ -15,6 +15,8 @@ import { QueryResult } from "../components/query-result";
 import { RelativeTime } from "../components/relative-time";
 import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
+import { ReportSections, reportSections } from "../identity/offboard";
+import { UntrackedNotice } from "../identity/untracked-notice";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { JoinCommands, SyncCommands } from "./commands";
@@ -22,7 +24,7 @@ import { HostCard } from "./deliveries";
 import {
   createJoinCode,
   fetchMachine,
-  type JoinCode,
+  type NewCodeResponse,
   type Machine,
   machinePath,
   MACHINES_ROUTE,
@@ -107,10 +109,11 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
 
 function NewCodeForm({ machine, onClose }: { machine: Machine; onClose: () => void }): JSX.Element {
   const [revoke, setRevoke] = useState(false);
-  const [code, setCode] = useState<JoinCode | null>(null);
+  const [code, setCode] = useState<NewCodeResponse | null>(null);
   return code ? (
     <>
-      <JoinCommands code={code} />
+      <JoinCommands code={code.data} />
+      <ReportSections sections={reportSections(code.data, code.warnings, "it")} />
       <Button label="Done" kind="main" onClick={onClose} />
     </>
   ) : (
@@ -122,6 +125,7 @@ function NewCodeForm({ machine, onClose }: { machine: Machine; onClose: () => vo
     >
       <p>A host that has already joined keeps its access, unless you revoke it.</p>
       <Checkbox label="Revoke its earlier credentials and join codes" checked={revoke} onChange={setRevoke} />
+      {revoke ? <UntrackedNotice /> : null}
     </Form>
   );
 }

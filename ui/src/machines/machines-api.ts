@@ -1,8 +1,9 @@
 // The server's routes for machines, which the CLI uses too. Every AppRole is a machine.
 
-import { apiRequest, encodePath, get, hasStatus, nullOnClientError, post } from "../api";
+import { apiRequest, type ApiResponse, encodePath, get, hasStatus, nullOnClientError, post } from "../api";
 import type { GrantsByPath } from "../identity/grants-api";
 import { type Entity, isAppRoleEntity } from "../identity/model";
+import type { OffboardReport } from "../identity/offboard";
 import { fetchPublicOrigin } from "../origin";
 import { routeHref } from "../router";
 
@@ -97,5 +98,7 @@ export async function addMachine(
   });
 }
 
-export const createJoinCode = async ({ mount, name }: MachineName, revoke: boolean): Promise<JoinCode> =>
-  post<JoinCode>(`${machinePath(name)}/join-code`, { mount, revoke, address: await fetchPublicOrigin() });
+export type NewCodeResponse = ApiResponse<JoinCode & Partial<OffboardReport>>;
+
+export const createJoinCode = async ({ mount, name }: MachineName, revoke: boolean): Promise<NewCodeResponse> =>
+  apiRequest("POST", `${machinePath(name)}/join-code`, { mount, revoke, address: await fetchPublicOrigin() });

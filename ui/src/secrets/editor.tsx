@@ -56,7 +56,8 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
   useUnsavedChangesWarning(!saved && (rows !== initialRows || json !== null));
   const [filterField, isShown] = useKeyFilter(Object.keys(before));
   // A row that the user has changed stays visible, even while its key is being typed.
-  const isRowShown = (row: EditorRow): boolean => isShown(row.key) || !initialRows.includes(row);
+  const isRowShown = (row: EditorRow): boolean =>
+    isShown(row.key) || !initialRows.some(({ key, text }) => key === row.key && text === row.text);
   const updateRow = (index: number, patch: Partial<EditorRow>): void =>
     setRows((previous) => {
       const updated = previous.map((row, position) => (position === index ? { ...row, ...patch } : row));

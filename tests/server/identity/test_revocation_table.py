@@ -1,0 +1,103 @@
+"""Checks each cell of the table "What a revocation leaves" in docs/credentials.md."""
+
+from __future__ import annotations
+
+from functools import cache, partial
+from pathlib import Path
+
+import pytest
+from caveau.tests.server.identity import test_credentials
+from caveau.tests.server.identity.test_credentials import ENTITY, User, works
+from caveau.tests.server.identity.test_machines import redeem, session
+
+pytestmark = pytest.mark.heavy
+server = test_credentials.server
+
+
+@cache
+def read_table():
+    """Return the cells that are not empty, by row and column."""
+    page = (Path(__file__).parents[3] / "docs/credentials.md").read_text()
+    lines = page[page.index("| Revocation |") :].partition("\n\n")[0].splitlines()
+    columns, _, *rows = ([cell.strip(" `") for cell in line.split("|")[1:-1]] for line in lines)
+    return {row[0]: {name: cell for name, cell in zip(columns[1:], row[1:], strict=True) if cell} for row in rows}
+
+
+class Holder(User):
+    async def certificate(self):
+        await self.admin("sys/mounts/pki", type="pki")
+        await self.admin("pki/root/generate/internal", common_name="CA", key_type="ec")
+        await self.admin("pki/roles/any", allow_any_name=True, key_type="ec", ttl="1h")
+        serial = (await self.post("pki/issue/any", common_name="nas"))["serial_number"]
+
+        async def use():
+            return not (await self.server.call("read", f"pki/cert/{serial}")).data["revocation_time"]
+
+        return [use]
+
+    async def known_secret(self):
+        await self.admin("sys/mounts/notes", type="kv-v2")
+        await self.admin("notes/data/bank", data={"pin": "1234"})
+        known = (await self.server.call("read", "notes/data/bank", token=self.session)).data["metadata"]
+
+        async def use():
+            return (await self.server.call("read", "notes/data/bank")).data["metadata"] == known
+
+        return [use]
+
+
+class Machine(Holder):
+    async def add(self):
+        body = {"name": self.name, "policies": ["all"], "address": "https://caveau.example"}
+        self.credential = await redeem(self.server, await self.server.call("update", "identity/machine", body))
+        await self.admin(f"auth/approle/role/{self.name}", token_policies=["all"])
+        self.session = await session(self.server, self.credential)
+        return self
+
+    async def log_in_for_batch_token(self):
+        await self.admin(f"auth/approle/role/{self.name}", token_type="batch")
+        return await session(self.server, self.credential)
+
+
+def request(holder, path, **data):
+    return holder.server.call("update", path, data)
+
+
+COLUMNS = {  # how to make each thing, and the words that report it
+    "Child tokens": (Holder.token, "child tokens"),
+    "Orphan tokens": (Holder.orphan_token, "orphan tokens"),
+    "Batch tokens from a login": (Holder.batch_token, "batch tokens"),
+    "Secret IDs": (Holder.secret_id, "secret IDs"),
+    "Unused join codes": (Holder.join_code, "join codes"),
+    "Invitations": (Holder.issued_invitation, "invitations"),
+    "Webhooks": (Holder.webhook, " webhooks"),
+    "Leases": (Holder.lease, " leases"),
+    "Certificates": (Holder.certificate, "certificates"),
+    "Secrets that were read": (Holder.known_secret, "secrets that"),
+}
+ROWS = {
+    "token revoke": lambda h: request(h, "auth/token/revoke", token=h.session),
+    "lease revoke": partial(request, path="sys/leases/revoke-prefix/ssh"),
+    "auth disable": lambda h: h.server.call("delete", "sys/auth/userpass"),
+    "user revoke-sessions -all": lambda h: request(h, f"{ENTITY}{h.id}/sessions/revoke", all=True),
+    "user reset-password": lambda h: request(h, f"{ENTITY}{h.id}/reset-password", mount="userpass"),
+    "user lost-phone": lambda h: request(h, f"{ENTITY}{h.id}/lost-phone"),
+    "user offboard": lambda h: request(h, f"{ENTITY}{h.id}/offboard"),
+    "machine new-code -revoke": partial(
+        request, path="identity/machine/bob/join-code", revoke=True, address="https://a"
+    ),
+    "machine remove": partial(request, path="identity/machine/bob/remove"),
+}
+
+
+@pytest.mark.parametrize("row", read_table())
+async def test_a_revocation_leaves_what_the_table_says(server, row):
+    expected, holder = read_table()[row], await (Machine if row.startswith("machine") else Holder)(server, "bob").add()
+    uses = {column: await COLUMNS[column][0](holder) for column in expected}
+    response = await ROWS[row](holder)
+    await server.reap()
+    report, actual = f"{response.data} {response.warnings}", {}
+    for column in expected:
+        (is_valid,) = {await works(use) for use in uses[column]}
+        actual[column] = "ends" if not is_valid else "is reported" if COLUMNS[column][1] in report else "stays"
+    assert actual == expected
