@@ -34,6 +34,7 @@ class LostWrites:
     def __init__(self, location: Location | None, health: StorageHealth) -> None:
         self._location, self._health = location, health
         self._alarm: Alarm | None = None
+        self._notice: Alarm | None = None
         self.needs_comparison = location is not None
         """Whether this process has yet to compare its data with the local snapshots."""
 
@@ -82,27 +83,24 @@ class LostWrites:
     async def report_newer_snapshot(self, now: float, details: str, meta: Mapping[str, Any]) -> None:
         """Raise the alarm because a snapshot has writes that the data lacks. Raises StoreError."""
         if self._alarm is None or self._alarm.snapshot:
-            snapshot = f"{meta.get('cluster_id')} {meta['time']}"
-            await self._raise(Alarm(rfc3339(int(now)), data_time=details, snapshot=snapshot))
+            await self._raise(_alarm_for_snapshot(now, details, meta))
         else:  # the other evidence may be of writes that the snapshot lacks too
             await self._raise(replace(self._alarm, data_time=details))
 
-    def give_notice(self, details: str) -> None:
+    def give_notice(self, now: float, details: str, meta: Mapping[str, Any]) -> None:
         """Tell the owner of a newer snapshot, without changing any status or the pruning of schedules."""
+        self._notice = _alarm_for_snapshot(now, details, meta)
         self._health.problems.report("storage_outdated", "", AdvanceNotice(details.removesuffix(".")))
 
     async def note_restore(self, meta: Mapping[str, Any]) -> None:
-        """End the alarm if a snapshot has raised it, and one with the same writes has now been restored."""
-        alarm = self._alarm or Alarm()
-        cluster_id, _, time = alarm.snapshot.partition(" ")
-        if meta.get("cluster_id") == cluster_id and not meta.get("incomplete"):
-            with suppress(KeyError, TypeError, ValueError, StoreError):  # the alarm stays on
-                reported, restored, raised = map(datetime.fromisoformat, (time, meta["time"], alarm.time))
-                # A snapshot from after the alarm is of the outdated data, although it is the newest one.
-                if reported <= restored <= max(reported, raised):
-                    await self._store(None)
-                    self._health.clear("lost_writes")
-                    _log.info("the restored snapshot has the writes that were reported as lost")
+        """End the alarm or the notice if a snapshot has raised it, and one with the same writes has been restored."""
+        if self._notice and _has_reported_writes(meta, self._notice):
+            self._health.problems.clear("storage_outdated")
+        if self._alarm and _has_reported_writes(meta, self._alarm):
+            with suppress(StoreError):  # the alarm stays on
+                await self._store(None)
+                self._health.clear("lost_writes")
+                _log.info("the restored snapshot has the writes that were reported as lost")
 
     async def _raise(self, alarm: Alarm) -> None:
         self._health.report("lost_writes", detail=self._describe(alarm))
@@ -139,3 +137,18 @@ class LostWrites:
         except OSError as error:
             raise StoreError(f"{file}: {error.strerror}") from error
         self._alarm = alarm
+
+
+def _alarm_for_snapshot(now: float, details: str, meta: Mapping[str, Any]) -> Alarm:
+    return Alarm(rfc3339(int(now)), data_time=details, snapshot=f"{meta.get('cluster_id')} {meta['time']}")
+
+
+def _has_reported_writes(meta: Mapping[str, Any], alarm: Alarm) -> bool:
+    """Return whether a snapshot has the writes of the one that has raised ``alarm``."""
+    cluster_id, _, time = alarm.snapshot.partition(" ")
+    if meta.get("cluster_id") == cluster_id and not meta.get("incomplete"):
+        with suppress(KeyError, TypeError, ValueError):
+            reported, restored, raised = map(datetime.fromisoformat, (time, meta["time"], alarm.time))
+            # A snapshot from after the alarm is of the outdated data, although it is the newest one.
+            return reported <= restored <= max(reported, raised)
+    return False

@@ -93,7 +93,7 @@ async def compare_with_snapshots(
                     "purpose, move the right directory back, or restore the snapshot."
                 )
                 if not store.rollback_alarm:
-                    lost_writes.give_notice(details)
+                    lost_writes.give_notice(now, details, meta)
                     return
                 await lost_writes.report_newer_snapshot(now, details, meta)
             # Without a record, this log is new, or an earlier release may have started it with a restore.

@@ -2,6 +2,7 @@
 
 import asyncio
 import gzip
+import json
 
 import pytest
 from caveau.server.maintenance.snapshots import own_sqlite
@@ -9,7 +10,7 @@ from caveau.storage import large_files
 from caveau.storage.seal_keys import STORED_ROOT
 from caveau.tests.storage.repair.stores import flip
 
-from .snapshotting import on_disk, put
+from .snapshotting import members, on_disk, put, restore, save
 
 pytestmark = pytest.mark.heavy
 
@@ -106,8 +107,21 @@ async def test_a_few_earlier_snapshots_are_kept_until_lost_writes_are_acknowledg
 async def test_an_earlier_snapshot_stays_until_the_notice_of_a_rollback_is_acknowledged(server):
     (earlier,) = await snapshots_after(server)
     own_sqlite.keep_own_snapshot(server.core.schedules, server.core.seal, server.core.storage_monitor)  # as at a start
-    server.core.lost_writes.give_notice("The snapshot is newer.")
+    server.core.lost_writes.give_notice(server.clock.time(), "The snapshot is newer.", {"time": ""})
     (later,) = {*await snapshots_after(server, 600)} ^ {earlier}
     await server.call("delete", "sys/storage/lost-writes")
     assert await snapshots_after(server) == [later]
+    assert not server.core.problems.current()
+
+
+async def test_only_a_restore_of_the_missing_writes_ends_the_notice(server):
+    older = await save(server)
+    server.clock.advance(60)
+    named = await save(server)
+    server.clock.advance(60)
+    meta = json.loads((await members(named))["meta.json"])
+    server.core.lost_writes.give_notice(server.clock.time(), "The snapshot is newer.", meta)
+    await restore(server, older)
+    assert server.core.problems.of_kind("storage_outdated")
+    await restore(server, named)
     assert not server.core.problems.current()
