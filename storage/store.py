@@ -66,6 +66,7 @@ class Store(Commits):
         self._closed: type[Unavailable] | None = None
         self._conflict_queue = ConflictQueue()
         self.before_commit: Callable[[Transaction], None] | None = None  # may add to a transaction that writes
+        self.observe_commit: Callable[[Transaction], None] = lambda txn: None  # may only add callbacks to it
 
     def begin(self) -> Transaction:
         """Start a transaction. Pass it to ``commit``, or to ``end`` if it is not to be committed.
@@ -159,6 +160,7 @@ class Store(Commits):
         try:
             if self.before_commit is not None:
                 self.before_commit(txn)
+            self.observe_commit(txn)
             if self._commit_limit and sum(map(len, filter(None, txn._writes.values()))) > self._commit_limit:
                 raise RequestTooLarge(f"a request can write at most {self._commit_limit >> 20} MiB to this storage")
             encrypted = await self._encrypt_large(txn) if txn._large else {}

@@ -50,7 +50,7 @@ class Transaction:
 
     __slots__ = (
         "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_windows", "_writes",
-        "rank", "replacing",
+        "is_login", "rank", "replacing",
     )  # fmt: skip
 
     def __init__(self, store: TransactionSource, start: int) -> None:
@@ -64,6 +64,7 @@ class Transaction:
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
+        self.is_login = False
         self.replacing = ""
         """The key of a damaged entry that reads as absent, so that this transaction can overwrite or delete it."""
 
@@ -160,6 +161,10 @@ class Transaction:
         """Whether there is anything to commit."""
         return bool(self._writes or self._callbacks)
 
+    @property
+    def written_keys(self) -> Collection[str]:
+        return self._writes.keys()
+
     def has_written(self, key: str) -> bool:
         """Return whether this transaction sets or deletes ``key``."""
         return key in self._writes
@@ -181,6 +186,13 @@ def on_commit(view: View, callback: Callable[[], object]) -> None:
     view = unrestricted(view)
     if isinstance(view, Transaction):
         view.on_commit(callback)
+
+
+def mark_as_login(view: View) -> None:
+    """Record that the writes to ``view`` are those of a login, which is no reason for a new snapshot."""
+    view = unrestricted(view)
+    if isinstance(view, Transaction):
+        view.is_login = True
 
 
 async def unsettled_names(view: ReadView, folder: str) -> Names:

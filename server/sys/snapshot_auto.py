@@ -33,6 +33,9 @@ class ScheduleName(Params):
 class ScheduleParams(ScheduleName):
     interval: Annotated[int, Field("Time between snapshots, at least one minute.", SECONDS)] = 0
     retain: Annotated[int, Field("Number of snapshots to keep. 0 keeps all, without listing them.")] = 1
+    keep_latest: Annotated[
+        bool, Field("If true, also keeps one snapshot from soon after the last change, which retain does not count.")
+    ] = False
     path_prefix: Annotated[
         str, Field("Directory for local snapshots, or object key prefix in the S3 bucket.", LINE)
     ] = ""
@@ -110,8 +113,9 @@ class SnapshotAutoRoutes(RouteGroup):
                 "used with the new endpoint"
             )
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
-        if not values["local_mount_point"]:  # so that a schedule from an earlier release counts as unchanged
-            del values["local_mount_point"]
+        for name in ("local_mount_point", "keep_latest"):
+            if not values[name]:  # so that a schedule from an earlier release counts as unchanged
+                del values[name]
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
         if p.given - {"name"} and schedules.is_in_effect(schedule):
@@ -145,21 +149,21 @@ class SnapshotAutoRoutes(RouteGroup):
     async def schedule_status(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
         """Show the results of a schedule's last snapshots."""
         schedules = self.schedules
-        schedules.find(p.name)
+        schedule = schedules.find(p.name)
         status = schedules.statuses[p.name]
         since, url = schedules.in_progress.get(p.name, (0.0, ""))
         return {
-            "consecutive_errors": status.errors,
+            "consecutive_errors": status.errors + status.latest_errors,
             "last_snapshot_start": optional_rfc3339(status.started),
             "last_snapshot_end": optional_rfc3339(status.ended),
-            "last_snapshot_error": status.error,
+            "last_snapshot_error": status.error or status.latest_error,
             "last_snapshot_incomplete": status.incomplete,
             "last_snapshot_url": status.url,
             "last_good_snapshot": optional_rfc3339(status.good),
             "next_snapshot_start": optional_rfc3339(status.due),
             "snapshot_start": optional_rfc3339(since),
             "snapshot_url": url,
-        }
+        } | ({"latest_snapshot_file": status.latest} if schedule.keeps_latest else {})
 
 
 def _validate_schedule(values: dict[str, Any]) -> None:

@@ -53,6 +53,7 @@ def test_a_disk_that_ignores_syncs_fails_the_check(recording):
 
 
 @pytest.mark.long
+@pytest.mark.timeout(3600)
 @pytest.mark.parametrize("seal", ["static", "shamir"])
 @pytest.mark.parametrize("storage", ["raft", "file"])
 def test_the_server_recovers_from_125_power_cuts(tmp_path, storage, seal):

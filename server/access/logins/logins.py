@@ -16,6 +16,7 @@ from ....framework.metrics import Counter, Metrics
 from ....framework.records import record_class
 from ....framework.toolkit.limits import min_limit
 from ....storage.prefix import PrefixView
+from ....storage.transaction import mark_as_login
 from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, normalize_policy_names
 from ..policy.subject import Subject, Subjects
@@ -94,6 +95,7 @@ class Logins:
             extensions=extensions,
         )
         entry, text = await self._tokens.create(root_view(req), entry)
+        mark_as_login(root_view(req))
         self.count_token_creation(req, entry)
         response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)
         if granted.warnings:

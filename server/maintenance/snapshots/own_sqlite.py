@@ -15,11 +15,10 @@ from ....framework.errors import CaveauError
 from ....framework.problems import AdvanceNotice
 from ....storage.sqlite import SqliteStore
 from ...seal.unseal import SealCore
+from .changes import pause_after
 from .own import OwnSnapshot, Save
 from .schedule import Schedules
 
-_MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0, 1800.0 / (1 << 20)
-"""A larger snapshot is renewed less often, which bounds the writes to an SD card."""
 _MIN_FREE_BYTES, _MIN_FREE_COPIES = 8 << 20, 5
 _CHUNK_BYTES = 1 << 16
 
@@ -70,8 +69,7 @@ class SqliteOwnSnapshot(OwnSnapshot):
             return "it has no intact one"
         if not await self._has_current_keys():
             return "replaced unseal keys can open the last one"
-        pause = min(max(copy.size * _PAUSE_SECONDS_PER_BYTE, _MIN_PAUSE_SECONDS), _MAX_PAUSE_SECONDS)
-        is_recent = abs(self._clock.time() - copy.time) < pause
+        is_recent = abs(self._clock.time() - copy.time) < pause_after(copy.size)
         return "" if is_recent or copy.commits >= self._store.last_data_commit else "the data has changed"
 
     def _find_copy(self) -> _Copy | None:

@@ -3,6 +3,8 @@
 A snapshot counts as successful only after it is verified: its file is unpacked as for a restore, its state is opened
 with the root key, and every entry is decrypted. It is then sent to its target, where the oldest snapshots are deleted.
 A snapshot of damaged storage is stored too, with a different suffix, but does not count as successful.
+
+With ``keep_latest``, a schedule also stores a snapshot soon after a change, which its next snapshot replaces.
 """
 
 from __future__ import annotations
@@ -23,14 +25,15 @@ from ....framework.metrics import Metrics, Value, value
 from ....framework.problems import Job
 from ....framework.records import record_class
 from ....framework.storage import View
-from ....framework.stored_record import StoredRecord
+from ....framework.stored_record import StoredRecord, later_field
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.data_file import RetainsLog
 from ....storage.repair.location import location_of
-from ....storage.store import Store
+from ....storage.store import Store, Transaction
 from ...seal.root_key import UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .target import INCOMPLETE_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
+from .changes import MIN_PAUSE_SECONDS, is_change, pause_after
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
 
 if TYPE_CHECKING:
     from .own import OwnSnapshot
@@ -42,6 +45,7 @@ CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
+_MOUNT_GRACE_SECONDS = 90.0  # at boot, the server can be ready before a disk is mounted
 
 
 @record_class(frozen=True, slots=True)
@@ -51,6 +55,10 @@ class Schedule(StoredRecord):
     retain: int
     file_prefix: str
     options: Mapping[str, Any] = field(repr=False)  # the target's API fields; includes secrets
+
+    @property
+    def keeps_latest(self) -> bool:
+        return bool(self.options.get("keep_latest"))
 
     def target(self) -> Target:
         """Create the snapshot target. Raises InvalidRequest if its options are invalid."""
@@ -77,6 +85,10 @@ class Status(StoredRecord):
     errors: int = 0
     url: str = ""
     good: float = 0.0
+    latest: str = later_field("", ignorable=True)
+    """The name of the latest snapshot. Only this file is replaced, so one with writes that a restore undid stays."""
+    latest_error: str = later_field("", ignorable=True)
+    latest_errors: int = later_field(0, ignorable=True)
 
     @property
     def incomplete(self) -> bool:
@@ -100,19 +112,28 @@ class Schedules:
         self.all: dict[str, Schedule] = {}
         self.statuses: dict[str, Status] = {}
         self.in_progress: dict[str, tuple[float, str]] = {}  # start time and destination
+        self._changes = 0
+        self._saved_versions: dict[str, tuple[int, int]] = {}
+        """What each schedule's last snapshot has. After an unseal this is unknown, which counts as a change."""
+        self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
+        self._snapshot_bytes = 0  # of the last one
         self._changed = asyncio.Event()
         self._round_finished = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     async def load(self, store: Store) -> None:
         """Load the schedules, before anyone can change them."""
-        self._store = store
+        self._store, store.observe_commit = store, self._observe_commit
         for name in await store.list(CONFIG_PREFIX):
             raw, status = await get_intact(store, CONFIG_PREFIX + name), await get_intact(store, STATUS_PREFIX + name)
             if raw is not None:
                 self.all[name] = Schedule.load(raw)
                 self.statuses[name] = Status.load(status) if status else Status()
                 self._report(name, self.statuses[name])
+                self._paused_until[name] = self._clock.monotonic() + MIN_PAUSE_SECONDS
+                if self.all[name].options.get("local_mount_point"):
+                    due = max(self.statuses[name].due, self._clock.time() + _MOUNT_GRACE_SECONDS)
+                    self.statuses[name] = replace(self.statuses[name], due=due)
             else:
                 self._health.report("backup", name, "the schedule is damaged: run `caveau operator verify -repair`")
 
@@ -129,6 +150,7 @@ class Schedules:
         await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
         self.all, self.statuses, self.in_progress, self._store = {}, {}, {}, None
+        self._saved_versions, self._paused_until = {}, {}
 
     # Configuration
 
@@ -150,7 +172,9 @@ class Schedules:
         if self.all.get(schedule.name) != schedule:
             return False
         status = self.statuses[schedule.name]
-        return not (status.errors or status.error) or (status.incomplete and self._health.damaged)
+        return not (status.errors or status.error or status.latest_errors) or (
+            status.incomplete and self._health.damaged
+        )
 
     def activate(self, schedule: Schedule, status: Status) -> None:
         """Put a committed schedule into effect, and wake the scheduler."""
@@ -161,6 +185,8 @@ class Schedules:
         """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
+        self._saved_versions.pop(name, None)
+        self._paused_until.pop(name, None)
         self._pruning(name).clear()
         self._health.clear("backup", name)
 
@@ -168,6 +194,8 @@ class Schedules:
         """Record in the storage health whether the last snapshot of a schedule has failed or is incomplete."""
         if status.errors or status.incomplete:
             self._health.report("backup", name, status.error)
+        elif status.latest_errors:
+            self._health.report("backup", name, status.latest_error)
         else:
             self._health.clear("backup", name)
             if status.error:
@@ -216,14 +244,74 @@ class Schedules:
                 continue
             if self.statuses[name].is_due(self._clock.time()):
                 status = await self._take_snapshot(schedule)
-                if self.all.get(name) is schedule:
-                    self.statuses[name] = status
-                    self._report(name, status)
-                    assert self._store is not None
-                    try:
-                        await self._store.change({STATUS_PREFIX + name: status.dump()})
-                    except CaveauError as error:  # continue with the other schedules
-                        _log.error("the status of the snapshot %r could not be stored: %s", name, error)
+            elif self._needs_latest(schedule):
+                status = await self._take_latest(schedule)
+            else:
+                continue
+            if self.all.get(name) is schedule:
+                self.statuses[name] = status
+                self._report(name, status)
+                assert self._store is not None
+                try:
+                    await self._store.change({STATUS_PREFIX + name: status.dump()})
+                except CaveauError as error:  # continue with the other schedules
+                    _log.error("the status of the snapshot %r could not be stored: %s", name, error)
+
+    def _observe_commit(self, txn: Transaction) -> None:
+        if self.all and is_change(txn):
+            txn.on_commit(self._count_change)
+
+    def _count_change(self) -> None:
+        self._changes += 1
+
+    @property
+    def _version(self) -> tuple[int, int]:
+        """A value that differs after each change. A rekey is no transaction, but adds an encryption key."""
+        return self._changes, len(self._seal.barrier.keyring.terms)
+
+    def _needs_latest(self, schedule: Schedule) -> bool:
+        return (
+            schedule.keeps_latest
+            and self._clock.monotonic() >= self._paused_until.get(schedule.name, -inf)
+            and self._saved_versions.get(schedule.name) != self._version
+            # The one that it would replace may be the only copy of what is damaged or lost.
+            and not (self._health.damaged or self._health.has("lost_writes"))
+        )
+
+    async def _take_latest(self, schedule: Schedule) -> Status:
+        """Replace the latest snapshot and return the schedule's new status, which records any failure."""
+        status, started = self.statuses[schedule.name], self._clock.time()
+        try:
+            destination, name = schedule.target(), file_name(schedule.file_prefix, started, LATEST_SUFFIX)
+            await self._store_snapshot(schedule, destination, name, started)
+            replaced, status = status.latest, replace(status, latest=name)
+            if replaced not in ("", name):
+                await destination.delete(self._clock, replaced)
+        except Exception as error:
+            _log.error("the latest snapshot of %r could not be replaced: %s", schedule.name, error,
+                       exc_info=not isinstance(error, CaveauError))  # fmt: skip
+            errors = status.latest_errors + 1
+            pause = max(_BACKOFF.delay(errors), pause_after(self._snapshot_bytes))
+            self._paused_until[schedule.name] = self._clock.monotonic() + pause
+            return replace(status, latest_error=str(error), latest_errors=errors)
+        return replace(status, latest_error="", latest_errors=0)
+
+    async def _store_snapshot(
+        self, schedule: Schedule, destination: Target, name: str, started: float
+    ) -> tuple[str, str]:
+        """Call ``_save_to_target`` for a schedule, and remember which changes the snapshot has."""
+        store, version = self._seal.physical, self._version  # a change during the snapshot may not be in it
+        self.in_progress[schedule.name] = started, destination.url(name)
+        try:
+            with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
+                name, incomplete = await self._save_to_target(destination, name)
+        finally:
+            self.in_progress.pop(schedule.name, None)
+            self._paused_until[schedule.name] = self._clock.monotonic() + pause_after(self._snapshot_bytes)
+        if not incomplete:
+            self._saved_versions[schedule.name] = version
+        _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
+        return name, incomplete
 
     async def _take_snapshot(self, schedule: Schedule) -> Status:
         """Take a snapshot and return the schedule's new status, which records any failure."""
@@ -234,33 +322,31 @@ class Schedules:
             from .local_directories import remember_directory  # a failed import must not stop the scheduler
 
             destination = schedule.target()
-            self.in_progress[schedule.name] = started, destination.url(name)
-            store = self._seal.physical
-            with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
-                name, incomplete = await self._save_to_target(destination, name)
+            name, incomplete = await self._store_snapshot(schedule, destination, name, started)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _BACKOFF.delay(previous.errors + 1))
             return replace(
                 previous, due=due, started=started, ended=clock.time(), error=str(error), errors=previous.errors + 1
             )
-        finally:
-            self.in_progress.pop(schedule.name, None)
         self._metrics.observe("snapshot.auto", perf_counter() - timer_start, name=schedule.name)
-        _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
         if isinstance(destination, LocalDirectory) and (location := location_of(self._seal.physical)):
             await asyncio.to_thread(remember_directory, location, destination.path)
         ended = clock.time()
-        prune_error = await self._prune(schedule, destination, name)
+        prune_error = await self._prune(schedule, destination, name, "" if incomplete else previous.latest)
         problems = "; ".join(filter(None, (incomplete and f"{incomplete}; run `caveau operator verify`", prune_error)))
         good = previous.good if incomplete else ended
         return Status(started + schedule.interval, started, ended, problems, url=destination.url(name), good=good)
 
-    async def _prune(self, schedule: Schedule, destination: Target, newest: str) -> str:
+    async def _prune(self, schedule: Schedule, destination: Target, newest: str, replaced_latest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
             # After lost writes, an earlier snapshot may be the only copy of them.
-            if schedule.retain and not (self._clock.is_in_doubt or self._health.has("lost_writes")):
+            if self._clock.is_in_doubt or self._health.has("lost_writes"):
+                return ""
+            if replaced_latest:
+                await destination.delete(self._clock, replaced_latest)
+            if schedule.retain:
                 await prune(destination, self._clock, schedule.file_prefix, schedule.retain, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
@@ -286,7 +372,10 @@ class Schedules:
                 async with contextlib.aclosing(content):
                     async for chunk in content:
                         await asyncio.to_thread(file.write, chunk)
+            self._snapshot_bytes = (await asyncio.to_thread(path.stat)).st_size
             if incomplete := incomplete_reason(meta):
+                if name.endswith(LATEST_SUFFIX):
+                    raise StoreError(incomplete)
                 name = name.removesuffix(".snap") + INCOMPLETE_SUFFIX
             root_key = b"" if incomplete else self._seal.barrier.keyring.root_key
             archive = await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
@@ -308,4 +397,4 @@ class Schedules:
         """
         for name, status in self.statuses.items():
             yield value("snapshot.auto.last_good", status.good, name=name)
-            yield value("snapshot.auto.consecutive_errors", float(status.errors), name=name)
+            yield value("snapshot.auto.consecutive_errors", float(status.errors + status.latest_errors), name=name)

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.host.files import describe_os_error, replace_durably, sync_path
-from ....framework.host.paths import is_mount_point, list_directory
+from ....framework.host.paths import is_file, is_mount_point, list_directory
 from ....framework.records import record_class
 
 if TYPE_CHECKING:
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 _TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
-INCOMPLETE_SUFFIX = ".incomplete.snap"
+INCOMPLETE_SUFFIX, LATEST_SUFFIX = ".incomplete.snap", ".latest.snap"
 
 
 def target_from_options(options: Mapping[str, Any]) -> Target:
@@ -43,13 +43,13 @@ def target_from_options(options: Mapping[str, Any]) -> Target:
     return LocalDirectory(path, options["local_max_space"], mount_point)
 
 
-def file_name(file_prefix: str, time: float) -> str:
-    return f"{file_prefix}-{datetime.fromtimestamp(time, UTC):%Y%m%dT%H%M%SZ}.snap"
+def file_name(file_prefix: str, time: float, suffix: str = ".snap") -> str:
+    return f"{file_prefix}-{datetime.fromtimestamp(time, UTC):%Y%m%dT%H%M%SZ}{suffix}"
 
 
 def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
-    """Return the pattern of a schedule's file names, including incomplete snapshots. Its group ``time`` is in UTC."""
-    return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete)?\.snap")
+    """Return the pattern of a schedule's file names, with any suffix. Its group ``time`` is in UTC."""
+    return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete|\.latest)?\.snap")
 
 
 @record_class(frozen=True, slots=True)
@@ -79,14 +79,12 @@ class LocalDirectory:
 
         self._create()
         size = file.stat().st_size
-        if self.max_bytes:
+        if self.max_bytes and not name.endswith(LATEST_SUFFIX):  # which must never displace a regular snapshot
             prefix, used_bytes = name.rpartition("-")[0], 0
             with contextlib.suppress(PermissionError):  # store the snapshot anyway; pruning reports the error
-                used_bytes = sum(
-                    existing.stat().st_size
-                    for existing in list_directory(self.path, "*.snap")
-                    if existing.name.startswith(f"{prefix}-")
-                )
+                names = [existing.name for existing in list_directory(self.path, f"{prefix}-*.snap")]
+                regular = [name for name in self.of_same_cluster(names, file) if not name.endswith(LATEST_SUFFIX)]
+                used_bytes = sum((self.path / name).stat().st_size for name in regular)
             if used_bytes + size > self.max_bytes:
                 raise StoreError(
                     f"{self.path}: the new snapshot ({size} bytes) would bring the total size above local_max_space "
@@ -103,6 +101,24 @@ class LocalDirectory:
         finally:
             with contextlib.suppress(OSError):  # already renamed on success
                 partial.unlink()
+
+    def of_same_cluster(self, names: list[str], snapshot: Path) -> list[str]:
+        """Return those of ``names`` that belong to the cluster that took ``snapshot``. This blocks, and raises OSError.
+
+        A removable disk or a share may also serve other servers. In any other directory, all snapshots count, so that
+        a server that is reset regularly does not fill its disk.
+        """
+        from ....storage.snapshots.archive import read_meta
+
+        if not self.mount_point:
+            return names
+        if (cluster_id := read_meta(snapshot).get("cluster_id")) is None:
+            raise OSError(errno.EIO, f"{snapshot.name} cannot be read")
+        files = filter(is_file, (self.path / name for name in names))  # a named pipe would block
+        return [file.name for file in files if read_meta(file).get("cluster_id") == cluster_id]
+
+    async def prunable(self, names: list[str], newest: str) -> list[str]:
+        return await self._run_pruning_step(lambda file: self.of_same_cluster(names, file), self.path / newest)
 
     def check_mounted(self) -> None:
         """Raise StoreError if the directory's disk is missing. Raises OSError."""
@@ -125,9 +141,8 @@ class LocalDirectory:
         return await self._run_pruning_step(os.listdir, self.path)
 
     async def delete(self, clock: Clock, name: str) -> None:
-        from ....storage.large_files import remove_gradually
-
-        await self._run_pruning_step(remove_gradually, self.path / name)
+        # Not gradually, because a copy to another machine or a restore may be reading it.
+        await self._run_pruning_step(lambda file: file.unlink(missing_ok=True), self.path / name)
         # FAT has no journal. After a power cut, the file could return, and share its blocks with a later snapshot.
         with contextlib.suppress(OSError):  # not every file system can sync a directory
             await asyncio.to_thread(sync_path, self.path)
@@ -151,11 +166,16 @@ async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int
 
     Files whose names were not produced by ``file_name`` are ignored. A snapshot with a later time than ``newest`` was
     taken while the clock was ahead, and counts as older than all others. The newest complete snapshot is always kept.
+    A latest snapshot that a restore or a crash has left behind stays until ``retain`` regular ones are newer.
     """
-    names = await destination.names(clock, f"{file_prefix}-")
-    pattern = file_name_pattern(file_prefix)
-    snapshots = sorted(filter(pattern.fullmatch, names), key=lambda name: (name <= newest, name))
-    complete = [name for name in snapshots if not name.endswith(INCOMPLETE_SUFFIX)]
-    for name in snapshots[:-retain]:
+    names = [*filter(file_name_pattern(file_prefix).fullmatch, await destination.names(clock, f"{file_prefix}-"))]
+    if isinstance(destination, LocalDirectory):
+        names = await destination.prunable(names, newest)
+    names.sort(key=lambda name: (name <= newest, name))
+    snapshots = [name for name in names if not name.endswith(LATEST_SUFFIX)]
+    if len(snapshots) < retain:
+        return
+    complete = [name for name in names if not name.endswith(INCOMPLETE_SUFFIX)]
+    for name in names[: names.index(snapshots[-retain])]:
         if name not in complete[-1:]:
             await destination.delete(clock, name)
