@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import sys
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
@@ -15,6 +16,7 @@ from ..errors import CommandError
 from ..flags import Flag
 from ..global_flags import IGNORED_HTTP_FLAGS
 from ..invocation import Invocation
+from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys
 
 if TYPE_CHECKING:
@@ -65,6 +67,8 @@ def restore(run: Invocation) -> int:
         files.open_input(source) as content,
         run.on_error("Error installing the snapshot"),
     ):
+        if run.flags.get_bool("force") or sys.stderr.isatty():  # as in Vault, a script's ordinary restore is silent
+            terminal.warn(f"{MACHINES_AFTER_RESTORE}\n")
         try:
             query = {"allow_incomplete": "true"} if run.flags.get_bool("allow-incomplete") else None
             run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content, query)

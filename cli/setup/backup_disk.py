@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import time
 from datetime import datetime
 from pathlib import Path
@@ -40,7 +41,14 @@ class BackupDisk(NamedTuple):
             )
         if path.stat().st_dev == next(filter(exists, (site.data, *site.data.parents))).stat().st_dev:
             raise CommandError(f"-backup-disk: {path} also holds the server's data. Use another disk.", 1)
-        return cls(path, Mount.find(path) if site.system else None)
+        disk = cls(path, Mount.find(path) if site.system else None)
+        disk._check_directory()
+        return disk
+
+    def _check_directory(self) -> None:
+        """Anyone who had the disk before could have left a link, to make the server write and prune elsewhere."""
+        if not Path(os.path.realpath(self.directory)).is_relative_to(self.path):
+            raise CommandError(f"-backup-disk: {self.directory} is a symbolic link that leaves the disk. Delete it.", 1)
 
     @property
     def directory(self) -> Path:
@@ -55,6 +63,7 @@ class BackupDisk(NamedTuple):
 
     def prepare(self) -> None:
         """Create a directory in which the server can write. It must be stopped. Raises CommandError and OSError."""
+        self._check_directory()
         if self.mount:
             self.mount.give_to_service(self.directory)
         else:
@@ -62,7 +71,12 @@ class BackupDisk(NamedTuple):
 
     def take_snapshot(self, site: Site, client: Client) -> Path:
         """Store the schedule, and return its new snapshot after reading it back. Raises CommandError, ClientError."""
-        settings = {"storage_type": "local", "path_prefix": str(self.directory), "local_mount_point": str(self.path)}
+        settings = {
+            "storage_type": "local",
+            "path_prefix": str(self.directory),
+            "local_mount_point": str(self.path),
+            "keep_latest": True,
+        }
         if current := (client.read(_CONFIG_PATH) or {}).get("data"):
             # Unchanged settings would take no snapshot, but an empty request does.
             client.write(_CONFIG_PATH, {name: value for name, value in settings.items() if current.get(name) != value})

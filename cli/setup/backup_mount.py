@@ -22,7 +22,8 @@ _UNITS = Path("/etc/systemd/system")
 _DROP_IN = _UNITS / "caveau.service.d" / "backup-disk.conf"
 _MARKER = "# Written by caveau setup -backup-disk.\n"
 # This must name the mount point. For a directory below it, systemd makes a bind mount, which outlasts "umount".
-_DROP_IN_TEXT = "[Unit]\nAfter={unit}\n\n[Service]\nReadWritePaths=-{path}\n"
+# The service is not ordered after the mount, because a missing disk from /etc/fstab would delay it by 90 seconds.
+_DROP_IN_TEXT = "[Service]\nReadWritePaths=-{path}\n"
 _MOUNT_TEXT = """[Unit]
 Description=Backup disk for Caveau
 # With BindsTo, systemd would immediately unmount a new disk that replaces this one.
@@ -86,7 +87,7 @@ class Mount(NamedTuple):
             write_private(_UNITS / unit, (_MARKER + text).encode(), 0o644)
             run_tool("systemctl", "enable", "--quiet", "--no-reload", unit)
         _DROP_IN.parent.mkdir(exist_ok=True)
-        write_private(_DROP_IN, (_MARKER + _DROP_IN_TEXT.format(unit=unit, path=self.path)).encode(), 0o644)
+        write_private(_DROP_IN, (_MARKER + _DROP_IN_TEXT.format(path=self.path)).encode(), 0o644)
         manual = _DROP_IN.with_name("backup.conf")  # from the guide of 0.5.0; it keeps the disk from being ejected
         if is_file(manual) and manual.read_text() == f"[Service]\nReadWritePaths=-{directory}\n":
             manual.unlink()
@@ -116,6 +117,15 @@ class Mount(NamedTuple):
             raise CommandError(
                 f"The user {SERVICE_USER} cannot write to {directory}. {advice}. Then run this command again.", 1
             ) from None
+
+
+def upgrade_units() -> None:
+    """Remove the wait for the disk that release 0.6.0 has added to the service. Raises CommandError and OSError."""
+    if _is_generated(_DROP_IN):
+        text, count = re.subn(r"\[Unit\]\nAfter=\S+\.mount\n\n(?=\[Service\])", "", _DROP_IN.read_text())
+        if count:
+            write_private(_DROP_IN, text.encode(), 0o644)
+            run_tool("systemctl", "daemon-reload")
 
 
 def remove_units() -> None:

@@ -122,6 +122,6 @@ initialize "setup" {
   request "snapshots" {
     operation = "update"
     path      = "sys/storage/raft/snapshot-auto/config/daily"
-    data      = { storage_type = "local", path_prefix = $snapshots, interval = "24h", retain = 14 }
+    data      = { storage_type = "local", path_prefix = $snapshots, interval = "24h", retain = 14, keep_latest = true }
   }
 }

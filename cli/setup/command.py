@@ -16,8 +16,10 @@ from ..client import APIError, ClientError
 from ..command import Command
 from ..errors import CommandError
 from ..invocation import Invocation
+from ..restore_advice import MACHINES_AFTER_RESTORE
 from . import (
     address_change,
+    backup_mount,
     certificate_sync,
     configuration,
     daily_snapshot,
@@ -114,6 +116,8 @@ def _setup(run: Invocation, site: Site) -> int:
               f"-config={site.config_file}", flush=True)  # fmt: skip
     elif snapshot and has_data:
         print("\nThe last setup was interrupted. Its data is moved aside and replaced with the snapshot.", flush=True)
+    if snapshot:
+        print(f"\n{MACHINES_AFTER_RESTORE}", flush=True)
     if resets_password:
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
@@ -258,6 +262,7 @@ def _start(
     runner, local_server, tasks = select_service(site), LocalServer(site), list[str]()
     if site.system:
         certificate_sync.install_units(site)
+        backup_mount.upgrade_units()
     print("\nStarting the server ...", file=sys.stderr)
     started, logs_in = time.time(), exists(site.password_file)
     is_new_machine = not exists(site.ca_file)  # this may also finish an interrupted restore

@@ -281,6 +281,7 @@ def test_save_and_restore(caveau, files, tmp_path, monkeypatch):
         forced = caveau("operator", "raft", "snapshot", "restore", "-force", str(file))
         assert (forced.code, forced.out) == (0, "")
         assert "has the unseal keys from the time of the snapshot" in " ".join(forced.err.split())
+        assert "must join again" in forced.err
         (tmp_path / "bad.snap").write_bytes(file.read_bytes()[:-100])
         result = caveau("operator", "raft", "snapshot", "restore", str(tmp_path / "bad.snap"))
         assert result.code == 2

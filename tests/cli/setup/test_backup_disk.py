@@ -62,7 +62,7 @@ def test_the_flag_takes_over_the_schedule_and_ends_with_a_snapshot(machine):
         output = machine.run("caveau", "setup", "-yes", "-backup-disk=/mnt/backup")
         *kept, new = machine.run("ls", "/run/stick/caveau").split()
         assert (kept, f"Saved and verified /mnt/backup/caveau/{new}" in output) == (old_files, True)
-    assert machine.read(f"{AUTO}/config/disk") == before | {"local_mount_point": "/mnt/backup"}
+    assert machine.read(f"{AUTO}/config/disk") == before | {"local_mount_point": "/mnt/backup", "keep_latest": True}
 
 
 @pytest.mark.parametrize("then", ["true", "systemctl restart caveau; until caveau token lookup; do sleep 0.2; done"])
@@ -74,6 +74,16 @@ def test_a_missing_disk_is_a_problem_until_it_returns(machine, then):
     machine.shell(PLUG_IN)
     assert machine.take_snapshot() == ""
     assert machine.read("sys/problems")["problems"] == []
+
+
+def test_the_server_does_not_wait_for_the_disk_even_if_release_0_6_did(machine):
+    ordering = "systemctl show --property=After caveau"
+    assert "mnt-backup.mount" not in machine.shell(ordering)
+    drop_in = "/etc/systemd/system/caveau.service.d/backup-disk.conf"
+    machine.shell(rf"sed -i '1a [Unit]\nAfter=mnt-backup.mount\n' {drop_in}; systemctl daemon-reload")
+    assert "mnt-backup.mount" in machine.shell(ordering)
+    machine.run("caveau", "setup", "-yes")
+    assert "mnt-backup.mount" not in machine.shell(ordering)
 
 
 def test_a_full_disk_fails_the_setup_and_leaves_the_server_running(machine):

@@ -1,0 +1,16 @@
+"""What the owner must know about their hosts before a restore."""
+
+MACHINES_AFTER_RESTORE = """\
+A restore also resets the list of machines:
+
+  - A machine that joined after the snapshot must join again.
+  - A machine that was removed since then is back. Remove it again.
+
+A host may have the only copy of a value that is newer than the snapshot. The
+files of "caveau sync" stay, but an offline copy is replaced or deleted when it
+is next used while the restored server is reachable. Before that, run this on
+the host, as the user and with the flags of each job:
+
+    (umask 077; caveau exec -secret=PATH -- env >saved.txt)
+
+Afterwards, store the newer values again with "caveau kv put" or "kv import"."""
