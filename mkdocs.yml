@@ -113,6 +113,7 @@ nav:
       - API reference: []
       - configuration.md
       - server-reference.md
+      - backup-reference.md
       - manual-setup.md
       - compatibility.md
       - advisories.md

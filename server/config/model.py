@@ -257,7 +257,7 @@ class ServerConfig:
     keep_deleted_for: float = directive(SECONDS, 0.0, example='"30d"')
     """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)."""
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
-    """Time between [background checks of the storage](backup.md#background-scrub). 0 disables them."""
+    """Time between [background checks of the storage](backup-reference.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
     """Maximum [combined size of requests and responses](limits.md#memory-limits) in memory, in bytes. 0
     means one eighth of the machine's or container's memory, up to 512 MiB."""
