@@ -108,7 +108,7 @@ class LocalDirectory:
         A removable disk or a share may also serve other servers. In any other directory, all snapshots count, so that
         a server that is reset regularly does not fill its disk.
         """
-        from ....storage.snapshots.archive import read_meta
+        from ....storage.snapshot_file import read_meta
 
         if not self.mount_point:
             return names
