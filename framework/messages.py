@@ -211,6 +211,8 @@ class Lease:
     issue_time: float = 0.0  # seconds since the epoch; 0: not issued yet
     # set by a ``@renew`` method: the client receives its data and warnings. It is not stored
     renewal_response: Response | None = None
+    # set for a ``@revoke`` method if the user or machine has lost its access, so its open sessions should end too
+    is_holder_revoked: bool = False
 
 
 @record_class(frozen=True, slots=True)

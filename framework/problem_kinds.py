@@ -149,6 +149,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Fix the mount's connection, and run `caveau lease revoke -sync` with the lease ID.",
         ends_with_role=True,
     ),
+    "database_leftover": ProblemKind(
+        "A revocation or rotation has left something in a database",
+        "Apply the remedy in the database. Then dismiss this problem by running `caveau delete` with its path.",
+        ends_with_role=True,
+    ),
     "irrevocable_leases": ProblemKind(
         "Leases are irrevocable",
         "List them with `caveau read sys/leases type=irrevocable`, fix the cause, and revoke them.",

@@ -40,6 +40,7 @@ def report_sections(report: dict[str, Any], pronoun: str) -> list[str]:
     sections = {
         "Disabled webhooks": report.get("disabled_webhooks"),
         "Not revoked": [f"{item['kind']} {item['name']}".strip() + f": {item['reason']}" for item in items],
+        "Left in other systems": report.get("leftovers"),
         f"Rotate these secrets, which {pronoun} could read": report.get("readable_secrets"),
     }
     return ["\n  ".join([f"{heading}:", *map(printable, lines)]) for heading, lines in sections.items() if lines]

@@ -16,11 +16,12 @@ from ...framework.errors import InvalidRequest, NotFound
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from .. import passwords
-from ..accounts import Account, AccountEngine, PasswordRotator, RotationEvent, find_accepted_password
+from ..accounts import Account, PasswordRotator, RotationEvent, find_accepted_password
 from ..name_templates import render
 from .account import DatabaseAccount
 from .connection import Connection, connection_warnings, merge_details
 from .credential_types import generate_rsa_key
+from .leftovers import LeftoverRoutes
 from .servers import DatabaseFailed, DatabaseServer, open_server
 
 _CLOSE_GRACE_SECONDS = 60.0
@@ -45,7 +46,7 @@ class ConnectionParams(ConnectionName, fields_of=Connection):
     ] = True
 
 
-class ConnectionRoutes(AccountEngine):
+class ConnectionRoutes(LeftoverRoutes):
     """Manages the connections of a mount, and caches an open plugin instance (``DatabaseServer``) for each."""
 
     def __init__(self, context: Context) -> None:
@@ -92,6 +93,7 @@ class ConnectionRoutes(AccountEngine):
         cached = self._servers.get(name)
         if cached is None or cached[0] != connection.plugin_settings:
             server = await self._open_with_valid_password(name, connection)
+            vars(server)["report_leftover"] = partial(self.record_leftover, name)
             self._close(name, _CLOSE_GRACE_SECONDS)  # its settings have changed
             cached = self._servers[name] = connection.plugin_settings, server
         return connection, cached[1]
@@ -304,6 +306,7 @@ class ConnectionRoutes(AccountEngine):
             self.root.unschedule(req.storage, p.name, Connection.load(raw))
         req.storage.delete(f"config/{p.name}")
         self.root.pending.clear(req.storage, p.name)
+        self.clear_leftovers(req.storage, p.name)
         self._close_all(p.name)
 
     @update("reset/{name}", writes=False, external=True)

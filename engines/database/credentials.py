@@ -21,6 +21,10 @@ from .servers import Credential, DatabaseServer, PluginRolledBack, Refused
 
 _log = logging.getLogger(__name__)
 _TRUNCATED_WARNING = "the username was shortened to {longest} bytes: use truncate in its template"
+_OPEN_SESSIONS = (
+    "these revoked users may still have open sessions, which the root user or the plugin could not close (close them, "
+    "or restart the database)"
+)
 _EXPIRATION_MARGIN_SECONDS = 5  # A user expires in the database this long after its lease.
 
 
@@ -57,6 +61,7 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
             "db_name": role.db_name,
             "revocation_statements": role.revocation_statements,
             "rollback_statements": role.rollback_statements,
+            "close_sessions": role.close_sessions,
         }
         # Certificates cannot be extended, so clients get a new user instead.
         lease = Lease("creds", role.default_ttl, role.max_ttl, renewable=not uses_certificate, internal=internal)
@@ -137,7 +142,12 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
     async def remove_user(self, req: Request, lease: Lease) -> None:
         """Drop the database user of a lease."""
         statements = await self._removal_statements(lease.internal)
-        await self._drop_user(req, lease.internal, statements["revocation_statements"])
+        if not (lease.is_holder_revoked or statements.get("close_sessions")):
+            await self._drop_user(req, lease.internal, statements["revocation_statements"])
+            return
+        _, server = await self.connect(lease.internal["db_name"])
+        if not await server.drop_and_disconnect(statements["revocation_statements"], lease.internal["username"]):
+            await server.report_leftover(_OPEN_SESSIONS, lease.internal["username"])
 
     @recover("creds")
     async def roll_back_creation(self, req: Request, intent: Intent) -> None:
@@ -148,7 +158,7 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         )
 
     async def _removal_statements(self, details: Mapping[str, Any]) -> Mapping[str, Any]:
-        """Return a mapping with the revocation and rollback statements for the user of a lease or intent.
+        """Return the revocation and rollback statements, and ``close_sessions``, for the user of a lease or intent.
 
         The role's current statements are preferred, so that incorrect ones can be fixed. Those in ``details`` are used
         if the role was deleted or now refers to another connection.
@@ -156,7 +166,9 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         role = await self._load_latest_role(details["role"])
         if role is None or role.db_name != details["db_name"]:
             return details
-        return {name: getattr(role, name) for name in ("revocation_statements", "rollback_statements")}
+        return {
+            name: getattr(role, name) for name in ("revocation_statements", "rollback_statements", "close_sessions")
+        }
 
     async def _load_latest_role(self, name: str) -> Role | None:
         """Load a role outside the request's transaction, for the same reason as in ``connect``."""

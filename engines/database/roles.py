@@ -13,6 +13,7 @@ from ...framework.formats.globs import matches
 from ...framework.messages import Trial
 from ...framework.records import record_class
 from ...framework.settings import Settings
+from ...framework.stored_record import later_field
 from ...framework.wire import PAIRS, SECONDS, STRINGS
 from ..stored_roles import RoleName, RoleRoutes
 from .connection import Connection
@@ -61,11 +62,16 @@ class Role(Settings):
     ] = ()
     default_ttl: Annotated[int, Field("Default TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
+    close_sessions: Annotated[
+        bool, Field("Close a user's open database sessions whenever its lease ends, even if it only expires.")
+    ] = later_field(False, ignorable=True)  # A release that rejected the role could not revoke its users at all.
 
     def wire(self) -> dict[str, Any]:
         """Return the role as API response data, with the secrets in ``credential_config`` redacted."""
         data = Settings.wire(self)
         del data["credential_config"]
+        if not self.close_sessions:  # Vault lacks this field
+            data.pop("close_sessions", None)
         return data | redact_credential_config(self.credential_config)
 
 

@@ -12,12 +12,13 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 from ...framework import View
 from ...framework.clock import Clock
 from ...framework.concurrency import tasks
-from ...framework.errors import StorageDamaged
+from ...framework.errors import NotFound, PermissionDenied, StorageDamaged
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS
 from ..access.expiry.expiry import Expiry
+from ..access.leases.lease import LeaseEntry
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
 from ..access.logins.lockout import LockoutSite
@@ -130,6 +131,7 @@ class Tenant:
             self.clock,
             self.revocations_in,
             self.metrics.timing("expire.revoke"),
+            self._is_holder_revoked,
         )
         self.intents = Intents(namespaces, self.routing, self.expiry, self.revocations, self._tasks)
         self.passwords = PasswordPolicies(prefix)
@@ -355,6 +357,24 @@ class Tenant:
         """Return the ``Revocations`` of a namespace other than the root, or None if it was deleted."""
         namespace = self.routing.tree.live.get(namespace_id)
         return (await self.open_tenant(namespace)).revocations if namespace else None
+
+    async def _is_holder_revoked(self, lease: LeaseEntry) -> bool:
+        """Return whether an entity of the lease was deleted, or has lost its token to a revocation of all sessions.
+
+        This is derived from stored state, so that it also holds for a retry, and for any number of leases.
+        """
+        store, tokens = self.store, self.tokens
+        with suppress(NotFound, PermissionDenied, StorageDamaged):
+            for entity_id, _, namespace in (entity.rpartition(".") for entity in lease.entities):
+                generation = await tokens.generations.get(store, namespace, entity_id)
+                was_revoked = generation.number > lease.issue_time * 1000 and not generation.spares(lease.token)
+                if was_revoked and await tokens.unless_revoked(store, await tokens.by_key(store, lease.token)) is None:
+                    break
+                if await self._committed_profile(namespace, entity_id) is None:  # which deletes the generation
+                    break
+            else:
+                return False
+        return True
 
     async def _count_leases(self) -> None:
         """Count the stored leases of the namespace after a delay, retrying until it succeeds."""

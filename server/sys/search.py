@@ -93,7 +93,7 @@ class SearchRoutes(RouteGroup):
         if reader is not None and (engines := reader.other_engines()):
             warnings.append(
                 f"Only KV secrets are listed. The entity also has permissions at {', '.join(engines)}, where it may "
-                "have obtained static passwords, keys or certificates."
+                "have obtained static passwords, keys or certificates, and may still have sessions from earlier leases."
             )
         if reader is not None and reader.uncertain_mounts:
             warnings.append(

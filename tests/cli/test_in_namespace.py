@@ -85,6 +85,7 @@ grant remove -user=ann shop/a/ => No grants
 machine add nas -read=shop/db => caveau1_
 machine list => nas .*shop/db
 machine show nas => machine-nas
+machine tune nas -notify=false => Tuned
 machine new-code nas -revoke => caveau1_
 machine remove nas => Removed nas
 secrets enable transit => Success

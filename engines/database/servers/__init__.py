@@ -89,6 +89,8 @@ class DatabaseServer(ABC):
     """The default creation statements. If there are none, the role must provide its own."""
     generates_usernames: ClassVar[bool] = False
     """Whether the plugin chooses the names of new users. If so, ``create_with_generated_name`` replaces ``create``."""
+    drop_ends_sessions: ClassVar[bool] = False
+    """Whether the open sessions of a user lose their access when it is dropped."""
 
     warnings: Sequence[str] = ()
     """Warnings for the client that writes these settings. They are set by ``__init__`` and ``verify``."""
@@ -143,6 +145,17 @@ class DatabaseServer(ABC):
     @abstractmethod
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Remove a user if it exists."""
+
+    async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        """Remove a user, end its open sessions, and return whether they are known to have ended."""
+        await self.drop(statements, username)
+        return self.drop_ends_sessions
+
+    async def report_leftover(self, description: str, username: str) -> None:  # noqa: B027
+        """List what a successful operation has left as a problem. The engine provides this method for each instance.
+
+        ``description`` is a constant text with the remedy, which the usernames follow.
+        """
 
     @abstractmethod
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:

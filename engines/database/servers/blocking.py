@@ -38,16 +38,17 @@ class BlockingServer(DatabaseServer):
     """The default statements that change a password."""
 
     @old_keywords(given="settings")
-    def prepare(self, settings: RootSettings, user: str, password: str) -> None:
+    def prepare(self, settings: RootSettings, user: str, password: str, *, reserved: int = 0) -> None:
         """Set up the root user and the thread pool. Raises InvalidRequest if the username is empty.
 
-        ``user`` and ``password`` come from ``connection_url``, so they can be placeholders.
+        ``user`` and ``password`` come from ``connection_url``, so they can be placeholders. ``reserved`` connections
+        count toward ``max_open_connections``, but get no thread.
         """
         placeholders = {"{{username}}": settings.username, "{{password}}": settings.password}
         self.root = RootUser(placeholders.get(user, user), placeholders.get(password, password))
         if not self.root.name:
             raise InvalidRequest("username cannot be empty")
-        size = settings.max_open_connections if settings.max_open_connections > 0 else _DEFAULT_CONNECTIONS
+        size = settings.max_open_connections - reserved if settings.max_open_connections > 0 else _DEFAULT_CONNECTIONS
         # A dedicated pool, so that an unresponsive database cannot exhaust the server's shared threads.
         self.threads = ThreadPoolExecutor(min(size, _MAX_CONNECTIONS), "database")
 

@@ -88,6 +88,7 @@ class Elasticsearch(DatabaseServer):
     """
 
     settings = Settings
+    drop_ends_sessions = True
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         " | truncate 100}}"

@@ -38,6 +38,7 @@ class InfluxDb(DatabaseServer):
     """Manages the users of an InfluxDB server."""
 
     settings = Settings
+    drop_ends_sessions = True
     username_template = (
         '{{printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         ' | truncate 100 | replace "-" "_" | lowercase}}'

@@ -79,6 +79,7 @@ class MongoDb(DatabaseServer):
     """Manages the users of a MongoDB server or cluster. Each belongs to a database, which is ``admin`` by default."""
 
     settings = Settings
+    drop_ends_sessions = True
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         ' | replace "." "-" | truncate 100}}'

@@ -6,8 +6,9 @@ import asyncio
 import logging
 import re
 import ssl
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+import threading
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Annotated, Any, NoReturn
 from urllib.parse import parse_qsl
@@ -17,6 +18,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
 from ....framework.messages import Advice
 from ....framework.server_files import NO_FILES, ServerFiles
+from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused
 from .blocking import BlockingServer
@@ -47,12 +49,15 @@ _TLS_MODES = {**dict.fromkeys(("1", "true"), "true"), **dict.fromkeys(("0", "fal
         **{name: name for name in ("", "skip-verify", "preferred")}}  # fmt: skip
 _NO_TLS = pymysql.constants.CR.CR_SSL_CONNECTION_ERROR  # the server does not support it
 _REJECTION_ERRORS = (pymysql.ProgrammingError, pymysql.DataError, pymysql.IntegrityError, pymysql.NotSupportedError)
-_REJECTION_CODES = {1044, 1109, 1142, 1143, 1227, 1370, 1396, 1524, 1644, 1819}
-"""Error codes that are also definite rejections: missing privileges, tables, users or plugins, a procedure's SIGNAL,
-and password policy violations.
+_REJECTION_CODES = {1044, 1094, 1095, 1109, 1142, 1143, 1227, 1370, 1396, 1524, 1644, 1819}
+"""Error codes that are also definite rejections: missing privileges, tables, users, sessions or plugins, a procedure's
+SIGNAL, and password policy violations.
 """
 _DEADLOCK, _MAX_ATTEMPTS = 1213, 5  # Deadlocks also occur between the nodes of a Galera cluster.
 _LOGIN_REJECTED_CODES = {1044, 1045, 1698, 1862, 3118, 4151}  # wrong password, locked or expired
+_NO_FREE_CONNECTION_CODES = {1040, 1203, 1226}  # the limits of the server and of the root user
+_MAX_IDLE_SECONDS = 365 * 86400  # the maximum of wait_timeout
+_EXIT_POLLS, _EXIT_POLL_SECONDS = 20, 0.1
 _DISABLE_BACKSLASH_ESCAPES = "SET SESSION sql_mode = CONCAT_WS(',', @@sql_mode, 'NO_BACKSLASH_ESCAPES')"
 
 
@@ -96,7 +101,13 @@ class MySql(BlockingServer):
         match = _ADDRESS.fullmatch(settings.connection_url)
         if match is None:
             raise InvalidRequest("connection_url must have the form {{username}}:{{password}}@tcp(HOST:3306)/")
-        self.prepare(settings, match["user"], match["password"] or "")
+        # Users can take all of the database's connections, so one stays open for their revocation.
+        self._keeps_reserve = settings.max_idle_connections >= 0 and settings.max_open_connections != 1
+        self._reserve: pymysql.Connection[Any] | None = None
+        self._reserve_lock, self._reserve_seconds = threading.Lock(), _MAX_IDLE_SECONDS
+        with suppress(ValueError):  # Stored connections have never been validated.
+            self._reserve_seconds = int(parse_duration(settings.max_connection_lifetime)) or _MAX_IDLE_SECONDS
+        self.prepare(settings, match["user"], match["password"] or "", reserved=self._keeps_reserve)
         self._address_options, self._name = _parse_address(match["network"], match["address"], files)
         self._database, parameters = match["database"], dict(parse_qsl(match["query"] or ""))
         self._tls, self._needs_tls = _build_tls_context(settings, parameters.pop("tls", ""))
@@ -147,6 +158,23 @@ class MySql(BlockingServer):
             await self._lock_out(username, ", ".join(accounts), revoke=not statements)
             raise
 
+    async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        await self.drop(statements, username)  # first, so that the user cannot reconnect
+        with suppress(DatabaseFailed):
+            # This needs PROCESS, without which the process list silently omits the sessions of other users.
+            await self._run(["SELECT 1 FROM information_schema.innodb_trx LIMIT 1"])
+            for _ in range(_EXIT_POLLS):
+                await self._close_sessions(username)
+                if not await self._sessions(username):
+                    return True
+                await asyncio.sleep(_EXIT_POLL_SECONDS)
+        return False
+
+    async def close(self) -> None:
+        self._keeps_reserve = False
+        if self._reserve is not None:
+            await asyncio.to_thread(self._replace_reserve, None)
+
     async def _lock_out(self, username: str, accounts: str, *, revoke: bool) -> None:
         """Lock a user's accounts, and close its sessions if the root user may.
 
@@ -161,10 +189,13 @@ class MySql(BlockingServer):
                 _log.warning("failed to disable the user %r: %s", username, error)
         await self._close_sessions(username)
 
-    async def _close_sessions(self, username: str) -> None:
+    async def _sessions(self, username: str) -> Sequence[Any]:
         query = f"SELECT id FROM information_schema.processlist WHERE user = BINARY {sql_quote(username, chr(39))}"  # noqa: S608
+        return await self._run([query])
+
+    async def _close_sessions(self, username: str) -> None:
         with suppress(DatabaseFailed):
-            for (session,) in await self._run([query]):
+            for (session,) in await self._sessions(username):
                 with suppress(DatabaseFailed):  # It has closed, or the root user lacks the privilege.
                     await self._run([f"KILL {int(session)}"])
 
@@ -172,7 +203,7 @@ class MySql(BlockingServer):
         """Return the quoted ``'user'@'host'`` accounts of a user. Raises Refused if the root user may not list them."""
         user = sql_quote(username, "'")
         try:
-            hosts = await self._run([f"SELECT host FROM mysql.user WHERE user = {user}"])  # noqa: S608
+            hosts = await self._run([f"SELECT host FROM mysql.user WHERE user = {user}"], keep=True)  # noqa: S608
         except Refused as refused:  # MySQL, but not MariaDB, also lists them for anyone who may create users.
             try:
                 query = f"SELECT host FROM information_schema.user_attributes WHERE user = {user}"  # noqa: S608
@@ -182,7 +213,8 @@ class MySql(BlockingServer):
         return [f"{user}@{sql_quote(host, chr(39))}" for (host,) in hosts]
 
     async def log_in(self, username: str, password: str) -> None:
-        await self._run_in_thread(username, password, "", ())
+        loop = asyncio.get_running_loop()
+        await loop.run_in_executor(self.threads, lambda: self._connect(username, password, "").close())
 
     async def run_statements(
         self,
@@ -200,22 +232,47 @@ class MySql(BlockingServer):
             credential.password,
         )
 
-    async def _run(self, statements: Sequence[str], secret: str = "") -> Sequence[Any]:
-        """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors."""
+    async def _run(self, statements: Sequence[str], secret: str = "", *, keep: bool = False) -> Sequence[Any]:
+        """Run statements as the root user, and return the rows of the last one. ``secret`` is redacted from errors.
+
+        With ``keep``, the connection becomes the reserve, so the statements must not change the session's state.
+        """
+        execute = partial(self._execute_blocking, statements=statements, keep=keep)
         return await self.run_as_root(
-            lambda user, password: self._run_in_thread(user, password, self._database, statements), secret
+            partial(asyncio.get_running_loop().run_in_executor, self.threads, execute), secret
         )
 
-    async def _run_in_thread(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
-        """Run statements as ``user`` in the thread pool, and return the rows of the last one."""
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self.threads, self._execute_blocking, user, password, database, statements)
+    @contextmanager
+    def _root_connection(self, user: str, password: str, *, keep: bool) -> Iterator[pymysql.Connection[Any]]:
+        """Yield a new connection, or the reserve if the database has no other. Blocks."""
+        try:
+            connection = self._connect(user, password, self._database)
+        except pymysql.OperationalError as error:
+            with self._reserve_lock:
+                if error.args[0] not in _NO_FREE_CONNECTION_CODES or self._reserve is None or not self._reserve.open:
+                    raise
+                yield self._reserve
+            return
+        try:
+            yield connection
+        finally:
+            if keep and self._keeps_reserve and connection.open:
+                with suppress(pymysql.Error):
+                    connection.query(f"SET SESSION wait_timeout = {self._reserve_seconds}")
+                self._replace_reserve(connection)
+            else:
+                connection.close()
 
-    def _execute_blocking(self, user: str, password: str, database: str, statements: Sequence[str]) -> Sequence[Any]:
-        """Execute statements on a new connection, and return the rows of the last one. Blocks."""
+    def _replace_reserve(self, connection: pymysql.Connection[Any] | None) -> None:
+        with self._reserve_lock:
+            old, self._reserve = self._reserve, connection
+        if old is not None:
+            old.close()
+
+    def _execute_blocking(self, user: str, password: str, statements: Sequence[str], keep: bool) -> Sequence[Any]:
+        """Execute statements, and return the rows of the last one. Blocks."""
         rows: Sequence[Any] = ()
-        connection = self._connect(user, password, database)
-        with connection, connection.cursor() as cursor:
+        with self._root_connection(user, password, keep=keep) as connection, connection.cursor() as cursor:
             try:
                 if statements:
                     cursor.execute(_DISABLE_BACKSLASH_ESCAPES)

@@ -49,6 +49,10 @@ _SCRAM_ROUNDS = 4096  # PostgreSQL's default
 _EXTEND = ("""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'""",)
 _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
 _ROTATION_HINT = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
+_KEPT_ROLES = (
+    "these revoked PostgreSQL users own objects, so they stay as disabled roles, which can break pg_dump and GRANT ON "
+    "ALL TABLES (review the objects, and then run REASSIGN OWNED, DROP OWNED and DROP ROLE as a superuser)"
+)
 _RESET = "SET SESSION AUTHORIZATION DEFAULT; RESET ROLE; RESET ALL; DISCARD TEMP"
 """Resets any session state that the statements have changed, such as the current role."""
 _EXISTS = "SELECT 1 FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) '{{name}}'"
@@ -178,8 +182,19 @@ class PostgreSql(DatabaseServer):
         revocation = Revocation(username, self._execute, self._query)
         if statements:
             await revocation.run_custom(partial(self._run, username=username), statements)
-        else:
-            await revocation.run_default()
+        elif not await revocation.run_default():
+            await self.report_leftover(_KEPT_ROLES, username)
+
+    async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        """Close the sessions first, because those of a dropped role no longer have a name."""
+        is_closed = True
+        if await self._has_role(username):
+            try:
+                await Revocation(username, self._execute, self._query).lock_out()
+            except Refused:  # After any other failure, the retry of the revocation can still find the sessions.
+                is_closed = False
+        await self.drop(statements, username)
+        return is_closed
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, later

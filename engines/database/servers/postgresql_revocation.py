@@ -44,6 +44,14 @@ WITH target AS (
 """Precedes each of the queries below, most of which return statements."""
 
 _SESSIONS = "SELECT pid FROM target JOIN pg_stat_activity ON usesysid = target.oid"
+_RESTRICTIVE_POLICY = """
+SELECT polrelid FROM target, pg_policy, unnest(polroles) AS subject
+WHERE NOT polpermissive AND subject <> 0 AND pg_has_role(target.oid, subject, 'MEMBER') AND (
+    has_any_column_privilege('public', polrelid, 'SELECT, INSERT, UPDATE')
+    OR has_table_privilege('public', polrelid, 'DELETE')
+    OR EXISTS (SELECT FROM dependencies WHERE dbid = database_id AND objid = polrelid)
+) LIMIT 1"""
+"""Finds a table that the user can use without its groups, and on which one of them is restricted."""
 _OWNED_OBJECT = """
 SELECT objid FROM dependencies
 WHERE deptype = 'o'
@@ -115,15 +123,20 @@ class Revocation:
     execute: Callable[[Sequence[str], tuple[str, ...]], Awaitable[None]]
     query: Callable[[str], Awaitable[list[str]]]
 
-    async def run_default(self) -> None:
-        """Drop the user. If it owns something, leave it without login, sessions and grants instead."""
+    async def run_default(self) -> bool:
+        """Drop the user. If it owns something, leave it without login, sessions and grants, and return False."""
         drop = f"DROP ROLE {self._role}"
+        is_restricted = False
+        with contextlib.suppress(Refused):  # The catalog of policies can be hidden from the root user.
+            is_restricted = bool(await self._select(_RESTRICTIVE_POLICY))
+        if is_restricted:  # Without its groups, an open session would see more rows than before.
+            await self.lock_out()
         with contextlib.suppress(DatabaseFailed):  # An error that the steps below do not resolve occurs there again.
             await self._commit(self._disable_login)
             await self._commit(*await self._select(_REVOKE_PRIVILEGES), drop)
-            return
+            return True
         try:
-            await self._lock_out()
+            await self.lock_out()
         except DatabaseFailed:
             await self._revoke_grants()
             raise
@@ -133,12 +146,13 @@ class Revocation:
                 "the PostgreSQL user %r owns objects, so it was disabled instead of dropped%s",
                 self.username, "" if is_complete else "; it still has grants that the root user cannot revoke",
             )  # fmt: skip
-            return
+            return False
         # DROP OWNED deletes no data, because the user owns none and has no session in which to create any. It removes
         # the user's default privileges, user mappings and row security policies.
         preparation = await self._select(_ACT_AS_USER)
         restoration = [_NO_INHERIT] if _INHERIT in preparation else []
         await self._commit(*preparation, f"DROP OWNED BY {self._role}", drop, *restoration, wait=True)
+        return True
 
     async def run_custom(self, run: Callable[[Sequence[str]], Awaitable[None]], statements: Sequence[str]) -> None:
         """Call ``run`` with the operator's statements, and lock the user out if they fail or have to wait.
@@ -149,14 +163,14 @@ class Revocation:
             await run([_LIMIT_DURATION, *statements])
         except (DatabaseFailed, InvalidRequest) as error:
             try:
-                await self._lock_out()
+                await self.lock_out()
             except DatabaseFailed as lockout_error:
                 _log.warning("failed to disable the PostgreSQL user %r: %s", self.username, lockout_error)
             if not isinstance(error, LockTimeout):
                 raise
             await run(statements)
 
-    async def _lock_out(self) -> None:
+    async def lock_out(self) -> None:
         """Disable the user's login, and close its sessions."""
         termination: list[str] = []
         for attempts_left in reversed(range(_LOCKOUT_ATTEMPTS)):

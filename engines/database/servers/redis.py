@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import re
-from collections.abc import Iterable, Mapping, Sequence
-from typing import Annotated, Any
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from typing import Annotated, Any, Literal
 
 from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
@@ -24,6 +25,7 @@ with extra("redis", "the database plugin for Redis"):
     from redis.asyncio.retry import Retry
     from redis.backoff import NoBackoff
     from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
+    from redis.exceptions import ConnectionError as ConnectionFailed
 
 _CONNECT_TIMEOUT_SECONDS, _RESPONSE_TIMEOUT_SECONDS = 5, 20
 _DRIVER_ERRORS = (RedisError, OSError, ValueError)  # ValueError: the host name is invalid.
@@ -34,6 +36,10 @@ _UNLISTED_NODES_WARNING = (
     "separated by commas. Otherwise, a user that was removed may still be able to log in after a fail-over"
 )
 _NO_ACL_FILE = "not configured to use an ACL file"
+_UNSAVED = (
+    "Redis has not saved the changes to these users, so a restart can bring back their old passwords (set aclfile, "
+    "give the root user +acl|save, and run ACL SAVE)"
+)
 
 
 class Settings(Params):
@@ -61,6 +67,7 @@ class Redis(DatabaseServer):
     """
 
     settings = Settings
+    drop_ends_sessions = True
     username_template = (
         '{{printf "V_%s_%s_%s_%s" (.DisplayName | truncate 64 | uppercase) (.RoleName | truncate 64 | uppercase)'
         " (random 20 | uppercase) (unix_time) | truncate 100}}"
@@ -76,6 +83,9 @@ class Redis(DatabaseServer):
         self._root = RootUser(settings.username, settings.password)
         tls = settings.tls or settings.insecure_tls or bool(settings.ca_cert)
         self._tls = tls_context(settings.ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
+        # Users can take all of a node's connections, so one stays open for their revocation.
+        self._reserves: dict[Node, Connection] = {}
+        self._reserve_locks = {node: asyncio.Lock() for node in self._nodes}
 
     async def verify(self) -> None:
         """Check that the configured nodes can be queried, and set a warning if they report more nodes than are
@@ -95,7 +105,7 @@ class Redis(DatabaseServer):
         """Return whether all nodes accept the password."""
         for node in self._nodes:
             try:
-                await self._run_on_node(node, username, secret, ())
+                await (await self._connect(node, username, secret)).disconnect(nowait=True)
             except AuthenticationError:
                 return False
             except _DRIVER_ERRORS as error:
@@ -109,13 +119,15 @@ class Redis(DatabaseServer):
         rules = [rule for statement in statements for rule in _parse_rules(statement)]
         # The password comes last, so that no rule adds another one.
         command = ("ACL", "SETUSER", username, "reset", "on", *rules, "resetpass", _password_hash_rule(credential))
-        await self._run(command, save=True, skip_unreachable=True)
+        await self._run(command, save=True, skip_unreachable=True, keep=True)
 
     async def extend(self, statements: Sequence[str], username: str, expiration: float) -> None:
         """Do nothing: users do not expire."""
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
-        await self._run(("ACL", "DELUSER", username), save=True)
+        replies = await self._run(("ACL", "DELUSER", username), save=True)
+        if any(outcome == "denied" for _, outcome in replies):  # Without a file, no generated user survives a restart.
+            await self.report_leftover(_UNSAVED, username)
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Replace a user's password on all nodes; ``statements`` is ignored. Raises Refused, before changing anything,
@@ -132,14 +144,17 @@ class Redis(DatabaseServer):
             if user is None:  # ACL SETUSER would create the user.
                 raise Refused(f"Redis at {host}:{port}: user {username[:64]!r} does not exist")
         async with self._root.track_rotation(username, credential.password):
-            await self._run(
+            replies = await self._run(
                 ("ACL", "SETUSER", username, "resetpass", _password_hash_rule(credential)),
                 save=True,
                 new_root_password=new_root_password,
             )
+        if any(outcome != "saved" for _, outcome in replies):
+            await self.report_leftover(_UNSAVED, username)
 
     async def close(self) -> None:
-        """Do nothing: every operation has its own connection."""
+        while self._reserves:
+            await self._reserves.popitem()[1].disconnect(nowait=True)
 
     async def _run(
         self,
@@ -147,25 +162,30 @@ class Redis(DatabaseServer):
         save: bool = False,
         optional: bool = False,
         skip_unreachable: bool = False,
+        keep: bool = False,
         new_root_password: str = "",
     ) -> list[list[Any]]:
         """Run commands as the root user on all nodes, even if some fail, and return each node's replies.
 
-        ``save`` also writes the ACL file. With ``optional``, a rejected command yields None instead of raising. With
+        ``save`` also writes the ACL file, and adds the outcome as a reply. ``keep`` makes the connections the reserves.
+        With ``optional``, a rejected command yields None instead of raising. With
         ``skip_unreachable``, unreachable nodes are ignored if at least one responds. ``new_root_password`` is tried on
         nodes that reject the current one, as they may have it from an interrupted rotation.
         """
 
+        async def run(node: Node, user: str, password: str) -> list[Any]:
+            async with self._root_connection(node, user, password, keep=keep) as connection:
+                replies = [await _execute(connection, command, optional=optional) for command in commands]
+                return [*replies, await _save_acl_file(connection)] if save else replies
+
         async def call(node: Node) -> list[Any]:
             async def attempt(user: str, password: str) -> list[Any]:
                 try:
-                    return await self._run_on_node(node, user, password, commands, save=save, optional=optional)
+                    return await run(node, user, password)
                 except AuthenticationError:
                     if not new_root_password:
                         raise
-                    return await self._run_on_node(
-                        node, user, new_root_password, commands, save=save, optional=optional
-                    )
+                    return await run(node, user, new_root_password)
 
             try:
                 return await self._root.run(attempt, lambda error: isinstance(error, AuthenticationError))
@@ -181,17 +201,29 @@ class Redis(DatabaseServer):
                 raise error
         return replies
 
-    async def _run_on_node(
-        self,
-        node: Node,
-        username: str,
-        password: str,
-        commands: Iterable[Sequence[str]],
-        *,
-        save: bool = False,
-        optional: bool = False,
-    ) -> list[Any]:
-        """Run commands on one node over a new connection, and return their replies. The options are as in ``_run``."""
+    @asynccontextmanager
+    async def _root_connection(self, node: Node, user: str, password: str, *, keep: bool) -> AsyncIterator[Connection]:
+        """Yield a new connection, or the reserve if the node accepts no other."""
+        try:
+            connection = await self._connect(node, user, password)
+        except ConnectionFailed as error:
+            if isinstance(error, AuthenticationError) or node not in self._reserves:
+                raise
+            async with self._reserve_locks[node]:
+                if (reserve := self._reserves.get(node)) is None or not reserve.is_connected:
+                    raise
+                yield reserve
+            return
+        unused: Connection | None = connection
+        try:
+            yield connection
+            if keep and not self._reserve_locks[node].locked():
+                unused, self._reserves[node] = self._reserves.get(node), connection
+        finally:
+            if unused is not None:
+                await unused.disconnect(nowait=True)
+
+    async def _connect(self, node: Node, username: str, password: str) -> Connection:
         options: dict[str, Any] = {
             "host": node[0],
             "port": node[1],
@@ -208,22 +240,22 @@ class Redis(DatabaseServer):
             connection = tls_connection = SSLConnection(**options)
             # The driver's own context would also trust the system's CAs.
             tls_connection.ssl_context.context = self._tls
-        replies = []
         try:
             await connection.connect()
-            for command in commands:
-                await connection.send_command(*command)
-                try:
-                    replies.append(await connection.read_response())
-                except ResponseError:
-                    if not optional:
-                        raise
-                    replies.append(None)
-            if save:
-                await _save_acl_file(connection)
-        finally:
+        except BaseException:
             await connection.disconnect(nowait=True)
-        return replies
+            raise
+        return connection
+
+
+async def _execute(connection: Connection, command: Sequence[str], *, optional: bool) -> Any:
+    await connection.send_command(*command)
+    try:
+        return await connection.read_response()
+    except ResponseError:
+        if not optional:
+            raise
+        return None
 
 
 def _error_type(error: Exception) -> type[DatabaseFailed]:
@@ -249,16 +281,18 @@ def _count_nodes(role: Any, cluster: Any) -> int:
     return max(1 + len(replicas), int(match[1]) if match else 1)
 
 
-async def _save_acl_file(connection: Connection) -> None:
+async def _save_acl_file(connection: Connection) -> Literal["saved", "denied", "no file"]:
     """Write all users to the ACL file if the server has one. Otherwise, they are lost when it restarts."""
     await connection.send_command("ACL", "SAVE")
     try:
         await connection.read_response()
     except NoPermissionError:
-        pass
+        return "denied"
     except ResponseError as error:
         if _NO_ACL_FILE not in str(error):
             raise
+        return "no file"
+    return "saved"
 
 
 def _parse_rules(statement: str) -> list[str]:

@@ -122,6 +122,10 @@ class SqlServer(BlockingServer):
         find = fill_placeholders(self._statements.find, {"name": username}, TSQL)
         return bool(await self._run(lambda execute: execute(find)))
 
+    async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        await self.drop(statements, username)
+        return not statements  # Only the default statements are known to close the sessions.
+
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the login or contained user with ``statements``, or in the default way if there are none. Does nothing
         if it does not exist.

@@ -71,6 +71,7 @@ class Revocations:
     _clock: Clock
     _others: Callable[[str], Awaitable[Revocations | None]]
     _timing: Timing
+    _is_holder_revoked: Callable[[LeaseEntry], Awaitable[bool]]
 
     def __post_init__(self) -> None:
         self._locks = NamedLocks()  # by id
@@ -136,8 +137,10 @@ class Revocations:
         else:
             try:
                 mount, request = self._leases.build_request(txn, entry, "revoke")
-                async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS if self._leases.is_external(entry) else None):
-                    await mount.engine.revoke(request, entry.to_lease())
+                lease, is_external = entry.to_lease(), self._leases.is_external(entry)
+                lease.is_holder_revoked = is_external and await self._is_holder_revoked(entry)
+                async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS if is_external else None):
+                    await mount.engine.revoke(request, lease)
             except (Conflict, Sealed, StoreError):
                 raise
             except Exception as error:

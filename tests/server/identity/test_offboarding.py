@@ -7,7 +7,7 @@ from caveau.engines.ssh import Ssh
 from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, ServiceFailed
 from caveau.server.identity import offboarding, sessions
 from caveau.tests.server.harness import Server
-from caveau.tests.server.identity.accounts import add_user, allow, log_in
+from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 
 ANN = allow("ssh/creds/*", "auth/token/create", "kv-v2/data/family/*", "sys/events/*", "team/*")
 MINIMAL = allow("identity/entity/*", "auth/token/revoke-accessor")
@@ -59,6 +59,29 @@ async def test_everything_is_revoked_when_the_response_arrives(server):
     for path in ("auth/userpass/users/ann", f"identity/entity/id/{ann}"):
         with pytest.raises(NotFound):
             await server.call("read", path)
+
+
+@pytest.mark.parametrize("action", ["offboard", "reset-password", "delete", "logout", "own-password"])
+async def test_an_engine_learns_whether_the_holder_of_a_lease_has_lost_access(server, monkeypatch, action):
+    async def revoke(engine, request, lease):
+        received.append(lease.is_holder_revoked)
+        engine.context.job("leftovers/nas", "database_leftover").fail("a session is open")
+
+    ann, received = await add_user(server, "ann", allow("*")), []
+    session, entity = await log_in(server, "ann"), f"identity/entity/id/{ann}"
+    await server.call("update", "ssh/creds/nas", {"ip": "10.0.0.7"}, session)
+    monkeypatch.setattr(Ssh, "revoke", revoke)
+    monkeypatch.setattr(type(server.tenant.leases), "is_external", lambda *_: True)
+    if action == "own-password":  # which spares this session
+        change = {"password": PASSWORD, "new_password": "new"}
+        await server.call("update", "auth/userpass/users/ann/change-password", change, session)
+    elif action == "delete":
+        await server.call("delete", entity)
+    elif action != "logout":
+        assert ("leftovers" in (await server.call("update", f"{entity}/{action}")).data) == (action == "offboard")
+    await server.call("update", "auth/token/revoke", {"token": session})
+    await server.reap()
+    assert received == [action not in ("logout", "own-password")]
 
 
 async def test_a_lease_in_a_child_namespace_is_not_reported_as_revoked_while_it_works(server, monkeypatch):

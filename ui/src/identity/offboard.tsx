@@ -16,6 +16,7 @@ import { entityOperationPath, isUserpassAlias } from "./users-api";
 export interface OffboardReport {
   disabled_webhooks: string[];
   not_revoked: { kind: string; name: string; reason: string }[];
+  leftovers?: string[];
   readable_secrets: string[];
 }
 
@@ -38,6 +39,7 @@ export function reportSections(
   );
   const sections: [string, string[]][] = [
     ["Not revoked", remaining],
+    ["Left in other systems", report.leftovers ?? []],
     [`Rotate these secrets, which ${pronoun} could read`, report.readable_secrets ?? []],
     ["Disabled webhooks", report.disabled_webhooks ?? []],
     ["Warnings", warnings],

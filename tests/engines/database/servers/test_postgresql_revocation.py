@@ -228,10 +228,41 @@ async def test_the_revocation_calls_no_function_of_the_user(shop):
     assert not await user.can_log_in()
 
 
+@pytest.mark.parametrize("shop", ["NOSUPERUSER"], indirect=True)
+async def test_a_role_that_stays_is_a_problem_until_it_is_dismissed(shop):
+    user, problems = await issue(shop), shop.server.core.problems
+    await user.run("CREATE TABLE kept ()")
+    await user.revoke()
+    for is_dismissed in (False, True):
+        await shop.server.seal()
+        await shop.server.unseal()
+        causes = {subject: problem.cause for subject, problem in problems.of_kind("database_leftover").items()}
+        assert not causes if is_dismissed else re.search(f"REASSIGN.*{user.name}", causes["database/leftovers/pg"])
+        await shop("delete", "leftovers/pg")
+
+
+@pytest.mark.parametrize("shop", ["NOSUPERUSER"], indirect=True)
+@pytest.mark.parametrize("sees_sessions", [True, False])
+async def test_an_open_session_does_not_escape_a_restrictive_policy(shop, sees_sessions):
+    await shop.sql(f"""
+        CREATE TABLE salaries AS SELECT 1; GRANT SELECT ON salaries TO PUBLIC;
+        ALTER TABLE salaries ENABLE ROW LEVEL SECURITY; CREATE POLICY everyone ON salaries USING (true);
+        CREATE POLICY hidden ON salaries AS RESTRICTIVE TO {shop.root.replace("root", "app")} USING (false)""")
+    user = await issue(shop)
+    session = await user.run("SELECT 1" if sees_sessions else RUNS_AS)
+    if not sees_sessions:
+        await shop.sql("REVOKE SELECT ON pg_stat_activity FROM PUBLIC")
+        with pytest.raises(CaveauError, match="pg_stat_activity"):
+            await user.revoke()
+        await shop.sql("GRANT SELECT ON pg_stat_activity TO PUBLIC")
+        assert not await session.fetch("TABLE salaries")
+    await user.revoke()
+    await assert_locked_out(user, session)
+
+
 async def test_migrations_create_objects_for_a_permanent_role(shop):
     await shop.sql(shop.files["owner.sql"])
-    user = await issue(shop, shop.files["migrate.sql"], revocation_statements=shop.files["disconnect.sql"])
-    await shop.sql(f"ALTER ROLE {shop.root} INHERIT")
+    user = await issue(shop, shop.files["migrate.sql"], close_sessions=True)
     session = await user.run("CREATE TABLE invoices ()")
     await user.revoke()
     await assert_locked_out(user, session)

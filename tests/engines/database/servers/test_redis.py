@@ -40,6 +40,14 @@ def server(database):
     return Redis(database.settings)
 
 
+@pytest.fixture(autouse=True)
+async def close_reserved_connections():
+    with patch.object(Redis, "create", autospec=True, side_effect=Redis.create) as create:
+        yield
+    for call in create.call_args_list:
+        await call.args[0].close()
+
+
 @pytest.fixture
 def create():
     return [RULES]

@@ -95,6 +95,7 @@ export async function createRole(
   await allowRole(changes, connection, name); // first, because the server warns about a role that is not allowed
   await changes.create(`the role ${name}`, path, {
     db_name: connection.name,
+    close_sessions: true,
     creation_statements: creationStatements(level, schema),
     default_ttl: ttl,
   });

@@ -1,0 +1,100 @@
+"""A holder keeps neither a session nor a login in a database, and connection pools survive the end of a lease."""
+
+import contextlib
+
+import pymysql
+import pytest
+import redis
+from caveau.tests.support.databases import redis_server
+from caveau.tests.support.mariadb import mariadb
+from caveau.tests.support.released import V0_6
+
+from .comparison import compared_with
+
+pytestmark = [pytest.mark.peer, compared_with(V0_6)]
+CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
+
+
+@pytest.fixture(scope="module")
+def mysql():
+    with mariadb() as server:
+        with connect(server, server.settings) as admin:
+            admin.query("CREATE USER limited IDENTIFIED BY 'first'")
+            admin.query("GRANT CREATE USER ON *.* TO limited")
+            admin.query("SET GLOBAL max_connections = 12")
+        yield server
+
+
+def connect(mysql, user):
+    return pymysql.connect(host="127.0.0.1", port=mysql.port, user=user["username"], password=user["password"])
+
+
+def is_open(session):
+    with contextlib.suppress(pymysql.Error):
+        session.query("DO 1")
+        return True
+    return False
+
+
+def configure(api, plugin, settings, **role):
+    api.write("sys/mounts/database", {"type": "database"})
+    api.write("database/config/a", {"plugin_name": f"{plugin}-database-plugin", "allowed_roles": "*", **settings})
+    api.write("database/roles/app", {"db_name": "a", **role})
+    api.policy("app", {"database/creds/app": ["read"]})
+    return api.log_in("ann", token_policies=["app"])
+
+
+def revoke(api, user):
+    return api.call("POST", "sys/leases/revoke", {"lease_id": user.body["lease_id"], "sync": True})
+
+
+def test_only_offboarding_or_the_option_closes_a_mysql_session(release, api, mysql):
+    ann = configure(api, "mysql", mysql.settings, creation_statements=CREATE)
+    users = [api.require("GET", "database/creds/app", token=token) for token in (ann["client_token"],) * 2 + (None,)]
+    with contextlib.ExitStack() as stack:
+        pooled, *others = (stack.enter_context(connect(mysql, user.data)) for user in users)
+        assert revoke(api, users[0]).ok
+        assert is_open(pooled)
+        assert "leftovers" not in api.write(f"identity/entity/id/{ann['entity_id']}/offboard").data
+        api.write("database/roles/app", {"close_sessions": True})
+        assert revoke(api, users[2]).ok
+        for session in others:
+            with release.fixed():
+                assert not is_open(session)
+
+
+def test_a_limited_mysql_root_user_revokes_on_a_full_server_and_reports_the_sessions(release, api, mysql):
+    root = mysql.settings | {"username": "limited", "password": "first"}
+    ann = configure(api, "mysql", root, creation_statements=CREATE)
+    hostile, _ = (api.require("GET", "database/creds/app", token=ann["client_token"]) for _ in range(2))
+    with contextlib.ExitStack() as stack:
+        for _ in range(20):
+            with contextlib.suppress(pymysql.OperationalError):
+                stack.enter_context(connect(mysql, hostile.data))
+        report = api.write(f"identity/entity/id/{ann['entity_id']}/offboard").data
+    with release.fixed():
+        assert (report["revoked_leases"], report["not_revoked"]) == (2, [])
+        assert "open sessions" in report["leftovers"][0]
+        assert hostile.data["username"] in str(api.read("sys/problems"))
+
+
+def test_a_full_redis_revokes_and_an_unsaved_rotation_is_reported(release, api):
+    with redis_server() as server, contextlib.ExitStack() as stack:
+
+        def log_in(user):
+            login = {name: user[name] for name in ("username", "password")}
+            return stack.enter_context(redis.Redis("127.0.0.1", server.settings["port"], retry=None, **login))
+
+        configure(api, "redis", server.settings)
+        admin, user = log_in(server.settings), api.require("GET", "database/creds/app")
+        admin.execute_command("ACL", "SETUSER", "web", "on", ">leaked")
+        api.write("database/static-roles/web", {"db_name": "a", "username": "web", "rotation_period": "1h"})
+        assert not api.read("sys/problems")["problems"]
+        admin.execute_command("ACL", "SETUSER", server.settings["username"], "-acl|save")
+        api.write("database/rotate-role/web")
+        problems = str(api.read("sys/problems"))
+        admin.config_set("maxclients", 1)
+        is_revoked = revoke(api, user).ok and user.data["username"] not in admin.acl_users()
+    for is_fixed in ("+acl|save" in problems, is_revoked):
+        with release.fixed():
+            assert is_fixed
