@@ -20,7 +20,10 @@ export function otherFormatAdvice(content: string, fileName: string): string | n
     const options = type ? `--input-type ${type} --output-type ${type}` : "--output-type json";
     const command = type || isManifest ? "import" : "put";
     const pipe = `sops decrypt ${options} ${quoteShell(fileName || "FILE")} | caveau kv ${command} secret/NAME -`;
-    return `This file is encrypted with SOPS. Decrypt and import it in a terminal:\n${verbatim(pipe)}`;
+    const advice = `This file is encrypted with SOPS. Decrypt and import it in a terminal:\n${verbatim(pipe)}`;
+    if (type !== "dotenv") return advice;
+    const literal = pipe.replace("--output-type dotenv", "--output-type json").replace("kv import", "kv put");
+    return `${advice}\nIf the service uses "sops exec-env", which takes quotes, $ and # literally, run this instead:\n${verbatim(literal)}`;
   }
   if (!isManifest) return null;
   const pipe = "kubectl get secret NAME -o json | caveau kv import secret/NAME -";

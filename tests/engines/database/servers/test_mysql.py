@@ -360,7 +360,7 @@ async def test_hanging_database_does_not_exhaust_the_thread_pool(monkeypatch):
     release = threading.Event()
     monkeypatch.setattr(MySql, "_execute_blocking", lambda *_, **__: release.wait(120))
     server = MySql({"connection_url": "a:b@tcp(127.0.0.1:3306)/"})
-    waiting = [asyncio.create_task(server.can_log_in("a", "b")) for _ in range(40)]
+    waiting = [asyncio.create_task(server.verify()) for _ in range(40)]
     await asyncio.sleep(0)
     try:
         async with asyncio.timeout(60):
