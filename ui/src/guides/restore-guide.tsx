@@ -16,6 +16,7 @@ import { Table } from "../components/table";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH, SNAPSHOT_PATH } from "../operations/paths";
+import { RestoredMachines } from "../operations/restored-machines";
 import { navigate } from "../router";
 
 const STEPS = [
@@ -152,6 +153,7 @@ function ConfirmForm({
         </strong>
         , including changes to secrets, users, passwords and permissions.
       </p>
+      <RestoredMachines />
       <p class="quiet">
         The snapshot is <code>{file}</code> of the schedule {schedule}. After the restore, the schedule takes a new
         snapshot and may delete its oldest one.

@@ -7,6 +7,7 @@ import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SNAPSHOT_PATH } from "./paths";
+import { RestoredMachines } from "./restored-machines";
 import { readSnapshotTime } from "./snapshot-time";
 
 interface SnapshotFile {
@@ -78,6 +79,7 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
           confirm.
         </p>
       )}
+      {snapshot && <RestoredMachines />}
     </Form>
   );
 }
