@@ -35,6 +35,7 @@ PATTERNS = (
     r"sys/leases/lookup(?:/(?:.*))?/?",
     r"sys/leases/revoke\-force/(?:.+)",
     r"sys/leases/revoke\-prefix/(?:.+)",
+    r"sys/lockdown",
     r"sys/plugins/catalog/(?:\w(?:[\w.-]*\w)?)",
     r"sys/plugins/catalog/(?:\w(?:[\w.-]*\w)?)/(?:.+)",
     r"sys/plugins/catalog/(?:\w(?:[\w.-]*\w)?)/?",

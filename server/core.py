@@ -35,6 +35,7 @@ from .audit import Broker
 from .clock.server_clock import ServerClock
 from .cluster.role import Role
 from .installation import BUILD_DATE, read_cluster_id, upgrade_installation
+from .maintenance.lockdown import finish_lockdown
 from .mounts.layout import restricts_access
 from .namespaces.server import IntentHolder
 from .seal.rotation import maintain_periodically
@@ -292,6 +293,7 @@ class Core(Components):
             if active:
                 await upgrade_installation(namespaces, self.config.cluster_name, self.clock)
                 await self.lost_writes.revoke_tokens_if_requested(namespaces)
+                await finish_lockdown(namespaces)
             for setting in self.settings:
                 await setting.load(store)
             self.current.quotas.on_remove = namespaces.leases.unwatch

@@ -103,6 +103,7 @@ OPERATOR = Group(
             summary="Show the status of the storage encryption key",
             formats=True,
         ),
+        Lazy("lockdown", "Replace leaked keys and revoke all tokens", ".commands.operator_lockdown:LOCKDOWN"),
         Lazy("members", "List the nodes of the cluster", ".commands.operator_raft:MEMBERS"),
         Lazy(
             "migrate",

@@ -39,6 +39,8 @@ _STATUS_DEFAULTS: dict[str, Any] = {
 }  # fmt: skip
 _VERIFY_STATUS_DEFAULTS: dict[str, Any] = {"nonce": "", "started": False, "t": 0, "n": 0, "progress": 0}
 
+_LEAK_ADVICE = 'Tokens stay valid. If the old keys have leaked, run "caveau operator lockdown".'
+
 REKEY_API = RekeyApi(
     "rekey", "PUT",
     {"barrier": "sys/rekey", "recovery": "sys/rekey-recovery-key"},
@@ -206,6 +208,8 @@ def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) 
         lines += ["", terminal.wrap(
             "The server keeps a copy of the encrypted keys until it is deleted with -backup-delete."
         )]  # fmt: skip
+    if not result.get("verification_required"):
+        lines += ["", _LEAK_ADVICE]
     return run.echo("\n".join(lines))
 
 
@@ -218,7 +222,7 @@ def _print_verified(run: Invocation, result: dict[str, Any]) -> int:
     return run.echo("\n" + terminal.wrap(
         f"Success! The new keys were verified (operation nonce {result.get('nonce', '')}). They are valid now, and the "
         "old keys are not."
-    ))  # fmt: skip
+    ) + f"\n\n{_LEAK_ADVICE}")  # fmt: skip
 
 
 _FLAGS = (
@@ -265,7 +269,7 @@ REKEY = Command(
     "then run the\n"
     'command once for each share. If KEY is omitted, the command prompts for the share. If KEY is "-", '
     "the share is\n"
-    "read from standard input.\n\n"
+    f"read from standard input.\n\n{_LEAK_ADVICE}\n\n"
     "    $ caveau operator rekey -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rekey",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,

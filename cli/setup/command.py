@@ -25,6 +25,7 @@ from . import (
     daily_snapshot,
     damaged_data,
     installation,
+    lockdown,
     notifications,
     own_ca,
     plan,
@@ -102,7 +103,8 @@ def _setup(run: Invocation, site: Site) -> int:
     if notifies := run.flags.get_bool("notify"):
         notifications.check_config(site)
     disk = BackupDisk.find(site, path) if (path := run.flags.get_string("backup-disk")) else None
-    if change or disk or resets_password or notifies or (snapshot and not replaces_data):
+    locks_down = lockdown.is_due(run, site)
+    if change or disk or locks_down or resets_password or notifies or (snapshot and not replaces_data):
         plan.check_can_restart(site, runner)
     # flush so that the plan precedes messages on standard error
     print(plan.describe(site, runner, endpoint, snapshot), flush=True)
@@ -122,6 +124,8 @@ def _setup(run: Invocation, site: Site) -> int:
         print("\nThis resets the password of the admin user, removes their authenticator, and revokes their "
               "sessions.",
               flush=True)  # fmt: skip
+    if locks_down:
+        print(lockdown.PLAN, flush=True)
     if notifies:
         print(f"\nThis stores a URL for notifications in {site.notify_urls}, and restarts the server.", flush=True)
     if disk:
@@ -142,13 +146,14 @@ def _setup(run: Invocation, site: Site) -> int:
     configuration.write_missing_files(site, endpoint)
     if resets_password:
         configuration.write_secret(site, site.password_file, configuration.generate_password())
+    lockdown_report = lockdown.perform(run, site, runner) if locks_down else ""
     if change:
         _write_endpoint(site, change.new)
     if notify_urls:
         notifications.store(site, notify_urls)
     restart = changed or bool(change) or notifies
     _start(run, site, snapshot, change, disk, restart=restart, awaits_snapshot=awaits_snapshot)
-    return 0
+    return run.echo(lockdown_report) if locks_down else 0
 
 
 def _restore(

@@ -67,6 +67,10 @@ class AdminClient(LocalServer):
             raise
         self.log_out()
 
+    def replace_token(self, token: str) -> None:
+        """Continue a ``use_token`` block with ``token``, because the previous one was revoked."""
+        self._client = self._client.with_settings(token=token)
+
     def reset_mfa(self) -> list[str]:
         """Enable the administrator, remove their TOTP keys and revoke their sessions. Returns the URLs of new keys, if
         a login enforcement requires them."""

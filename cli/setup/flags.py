@@ -17,6 +17,12 @@ FLAGS = (
     Flag("dry-run", "bool", "Show what would be done, without changing anything."),
     Flag("heartbeat", "bool", "With -notify, also prompt for a heartbeat URL, which reveals a server that is down."),
     Flag(
+        "lockdown",
+        "bool",
+        "Recover from a leaked unseal key or recovery key: replace both and the admin user's password, revoke every "
+        "token, and list the secrets that you must replace yourself.",
+    ),
+    Flag(
         "name",
         "strings",
         "Host name or IP address at which clients reach this machine. May be repeated. Defaults to the "

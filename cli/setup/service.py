@@ -165,6 +165,7 @@ class ChildProcessService:
         self.description = (
             "none (systemd is not running for this user). Start the server with the command shown at the end"
         )
+        self.environment: dict[str, str] = {}  # additional variables for the server
         self._process: subprocess.Popen[bytes] | None = None
         self._log = tempfile.TemporaryFile()  # noqa: SIM115  # as long as the process
 
@@ -193,6 +194,7 @@ class ChildProcessService:
         self._process = subprocess.Popen(  # noqa: S603  # ours
             [*self._command, *arguments], stdin=subprocess.DEVNULL, stdout=self._log, stderr=self._log, process_group=0,
             preexec_fn=exit_with_parent,  # there is only one thread
+            env=os.environ | self.environment,
         )  # fmt: skip
 
     def is_running(self) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import json
 import os
 import pwd
 import shutil
@@ -86,6 +87,19 @@ async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
             for alias in entity.aliases
             if alias.mount_accessor.startswith("auth_approle_")
         ]
+
+
+async def read_recovery_shares(site: Site, snapshot: Path) -> list[str]:
+    """Return a threshold of shares of the recovery key, which the unseal key decrypts. Raises CaveauError."""
+    from ...server.maintenance.snapshots.reader import open_snapshot
+    from ...storage import shamir
+    from ...storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG
+
+    seal = await asyncio.to_thread(make_seal, site, "")
+    async with open_snapshot(snapshot) as reader:
+        secret = await seal.unwrap(await reader.state.get(RECOVERY_KEY) or b"")
+        threshold = json.loads(await reader.state.get(SEAL_CONFIG) or b"")["threshold"]
+    return [share.hex() for share in (shamir.split(secret, threshold, threshold) if threshold > 1 else [secret])]
 
 
 def make_seal(site: Site, key: str) -> ServerSeal:

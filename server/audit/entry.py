@@ -87,7 +87,7 @@ class Formatter:
         ]  # fmt: skip
         """Regular expressions that the operator has to rewrite, and the consequences."""
         # The filter may have kept secrets away from a device that logs them in plaintext.
-        raw = options.flag("log_raw") and not filter_errors
+        self.is_raw = raw = options.flag("log_raw") and not filter_errors
         self._hash: Hash = no_hash if raw else self.hash
         self._hash_accessor: Hash = self._hash if options.flag("hmac_accessor", True) else no_hash
         self._elide = options.flag("elide_list_responses")

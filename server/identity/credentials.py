@@ -67,7 +67,7 @@ class Event(Enum):
     MERGED = "Merge", "The entity is merged into another entity."
     DELETED = "Delete", "The entity is deleted through the identity API."
     OFFBOARDED = "Offboard", "`caveau user offboard`, or **Offboard**"
-    REPAIRED = "Repair", "`caveau operator repair -revoke-tokens`, which applies to all users"
+    REPAIRED = "Repair", "`caveau operator repair -revoke-tokens` or `operator lockdown`, which apply to all users"
 
 
 @record_class(slots=True)

@@ -130,7 +130,7 @@ class Namespaces(SharedServices):
             self.reaper.task, self._revoker, self._deleter, *self._deletions, *self._opening.values()
         )
         if self._initialized:
-            self.tokens.trees.close()
+            self.tokens.close(reason)
             for tenant in reversed(self.tenants()):
                 await tenant.close()
             await self.plugins.close()

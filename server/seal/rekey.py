@@ -6,8 +6,9 @@ OpenBao's ``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` differ only in the
 from __future__ import annotations
 
 import hmac
+import logging
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Any, Final, Literal
 from uuid import uuid4
@@ -19,7 +20,7 @@ from ...framework.records import record_class
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey, check_cost
 from ...storage.verified_commit import commit_and_verify
-from .root_key import RECOVERY_KEY, SEAL_CONFIG
+from .root_key import LEAK_ADVICE, RECOVERY_KEY, SEAL_CONFIG
 from .shares import (
     ShareCollector,
     ShareConfig,
@@ -30,6 +31,8 @@ from .shares import (
     validate_share_config,
 )
 from .unseal import SealCore
+
+_log = logging.getLogger(__name__)
 
 BACKUP_KEYS: Final = {"barrier": "core/rekey-backup", "recovery": "core/recovery-rekey-backup"}
 """Where backups of new shares are stored, encrypted with the PGP keys of their recipients."""
@@ -53,6 +56,7 @@ class _Operation:
     secret: bytes = field(default=b"", repr=False)
     """The new key, from the creation of its shares until they are verified."""
     verify_nonce: str = ""
+    activate: Callable[[bytes], Awaitable[list[str]]] | None = None
 
     @property
     def fingerprints(self) -> list[str] | None:
@@ -137,6 +141,23 @@ class Rekey:
                     self.cancel()  # there are no shares that could complete it
                     raise
         return await self.status()
+
+    async def start_with_shares(
+        self, shares: Sequence[str], config: ShareConfig, activate: Callable[[bytes], Awaitable[list[str]]]
+    ) -> dict[str, Any]:
+        """Replace any operation with one that ``shares`` authorize, and return the new shares as ``update`` does.
+
+        Once they are verified, ``activate`` stores the new key with the seal lock held, and returns warnings.
+        """
+        validate_share_config(config, (), "rekey seal")
+        now = self._core.clock.monotonic()
+        operation = _Operation(str(uuid4()), now, config, [], backup=False, verify=True, activate=activate)
+        for share in shares:
+            operation.collector.add_new(decode_share(share), "generation")
+        async with self._core.unsealed():
+            await self._core.authorize(operation.collector.combine("invalid key shares"), "wrong key shares")
+            self._operation = operation
+            return await self._issue_shares(operation)
 
     def cancel(self) -> None:
         self._operation = None
@@ -281,7 +302,9 @@ class Rekey:
     async def _activate_key(self, operation: _Operation, entries: Mapping[str, bytes]) -> dict[str, Any]:
         """Store the new key with ``entries``, finish the operation, and return any fields to add to the response."""
         core, warnings = self._core, []
-        if self._without_shares:
+        if operation.activate is not None:
+            warnings = await operation.activate(operation.secret)
+        elif self._without_shares:
             warnings = await core.root_key.replace()
         elif self._kind == "barrier":
             warnings = await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
@@ -294,6 +317,8 @@ class Rekey:
                 **self._encrypt_entries(entries),
             }
             await commit_and_verify(core.physical, batch, RECOVERY_KEY)
+        if operation.activate is None:
+            _log.info("the %s rekey is complete. %s", self._kind, LEAK_ADVICE)
         if self._operation is operation:  # a new operation may have started meanwhile
             self._operation = None
         return {"warnings": warnings} if warnings else {}

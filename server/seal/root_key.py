@@ -32,6 +32,7 @@ SHAMIR_KEY = "core/shamir-key"  # the unseal key, for ``shamir`` only
 """It is encrypted by the barrier, so that an unsealed server can replace the root key without requiring shares."""
 UNENCRYPTED_KEYS = SEAL_KEYS | {LEADER_ADDRESS}
 """Entries that a sealed server reads. They are not encrypted with the barrier's keyring."""
+LEAK_ADVICE = "Tokens stay valid, so if the old keys have leaked, run `caveau operator lockdown`"
 _HEALTH_CHECK_INTERVAL_SECONDS = 600.0
 
 
@@ -239,6 +240,16 @@ class RootKey:
         }
         return await self._store(root_key, raw, {**entries, SHAMIR_KEY: seal_key}, locks_out=locks_out)
 
+    async def replace_with_shares(self, secret: bytes, config: ShareConfig, entries: Mapping[str, bytes]) -> list[str]:
+        """Like ``replace_seal_key``, but for any seal. With auto-unseal, ``secret`` is the new recovery key."""
+        if self.uses_shamir:
+            return await self.replace_seal_key(secret, config, entries)
+        root_key = os.urandom(KEY_SIZE)
+        raw = {STORED_ROOT: await self.seal.wrap(root_key), RECOVERY_KEY: await self.seal.wrap(secret)}
+        if self.on_unseal_key is not None:
+            await self.on_unseal_key(secret)
+        return await self._store(root_key, raw | {SEAL_CONFIG: self.dump_config(config)}, entries)
+
     async def migrate(self, secret: bytes) -> None:
         """Migrate to the configured seal, if another one still wraps the root key. ``secret`` is the combined shares.
 
@@ -257,7 +268,7 @@ class RootKey:
             raw |= {STORED_ROOT: await self.seal.wrap(root_key), SHAMIR_KEY: None}
             raw[RECOVERY_KEY] = await self.seal.wrap(secret)
             await self._store(root_key, raw, {})
-        _log.info("seal migration complete: the seal is now %s", self.seal.type)
+        _log.info("seal migration complete: the seal is now %s. %s", self.seal.type, LEAK_ADVICE)
 
     async def _store(
         self, root_key: bytes, raw: Batch, entries: Mapping[str, bytes], *, locks_out: bool = True
@@ -311,7 +322,7 @@ class RootKey:
         assert isinstance(self.seal, SealGroup), "examine has found seals"
         await self.replace()
         self._fully_wrapped = not self.failing
-        _log.info("the root key is wrapped by the newest key of %s", " and ".join(self.seal.names))
+        _log.info("the root key is wrapped by the newest key of %s. %s", " and ".join(self.seal.names), LEAK_ADVICE)
 
     def health(self) -> dict[str, Any]:
         """Return the response for ``sys/seal-backend-status``: the health of each seal and of all together, and whether

@@ -45,6 +45,7 @@ SYSTEM = (
         "internal/ui/unauthenticated-messages/")),
     GroupEntry("sys.leases", "LeaseRoutes", ("leases/", "renew/", "revoke-force/", "revoke-prefix/", "revoke/"),
         in_kernel=True),
+    GroupEntry("sys.lockdown", "LockdownRoutes", ("lockdown/",), in_kernel=True),
     GroupEntry("sys.locked_users", "LockedUserRoutes", ("locked-users/",), in_kernel=True),
     GroupEntry("sys.loggers", "LoggerRoutes", ("loggers/", "monitor/")),
     GroupEntry("sys.mfa", "MfaRoutes", ("mfa/",)),

@@ -42,7 +42,7 @@ CAVEAU_ONLY_COMMANDS = {
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",
     "operator raft snapshot diff", "operator raft snapshot recover", "plan",
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can", "write-client",
-    "exec", "operator repair",
+    "exec", "operator lockdown", "operator repair",
     "link-vault", "operator verify",
     "grant add", "grant convert", "grant list", "grant remove",
     "machine add", "machine join", "machine list", "machine new-code", "machine remove", "machine show",

@@ -21,7 +21,7 @@ from time import perf_counter
 
 from ....framework.clock import JUMP_SECONDS, Clock, is_from_future
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
+from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest, Unavailable
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.memo import Memo
 from ....framework.messages import NOTHING
@@ -97,6 +97,11 @@ class TokenStore:
         self.generations = TokenGenerations()
         self.trees = TokenTrees(self)
         self.disabled = DisabledMounts(clock)
+        self._closed: type[Unavailable] | None = None
+
+    def close(self, reason: type[Unavailable]) -> None:
+        self._closed = reason
+        self.trees.close()
 
     @property
     def is_revoking(self) -> bool:
@@ -284,6 +289,9 @@ class TokenStore:
                 await self.generations.record_batch_token(view, entry, can_write=not self._barrier.health.has("writes"))
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
             sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
+            # A batch token needs no commit, so a request from before a lockdown could get one of the new generation.
+            if self._closed is not None:
+                raise self._closed
             return entry, BATCH_PREFIX + encode_urlsafe(sealed) + suffix
         began = perf_counter()
         random = not text

@@ -2,9 +2,11 @@
 
 import asyncio
 import shutil
+from functools import partial
+from unittest.mock import patch
 
 import pytest
-from caveau.server.cluster.key_erasure import ERASURE_MARKER
+from caveau.server.cluster.key_erasure import ERASURE_MARKER, KeyErasure
 from caveau.server.seal.rekey import Rekey
 from caveau.server.seal.root_key import STORED_ROOT, WrongShares
 from caveau.storage.raft.log.wal import Wal
@@ -14,7 +16,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster, members
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.heavy
 
 STEPS = (
     (Wal, "flush"), (Wal, "_create_segment"), (Wal, "finish_erasure"), (UnsealCopy, "save"),
@@ -39,6 +41,7 @@ async def prepare_rekey(node, key):
     return response["keys"][0], lambda: rekey.verify(response["keys"][0], response["verification_nonce"])
 
 
+@pytest.mark.slow
 async def test_every_node_of_a_busy_cluster_erases_the_old_key(tmp_path):
     async with cluster(tmp_path, "a", "b", "c") as (nodes, key):
         leader, is_finished = nodes[0], asyncio.Event()
@@ -68,6 +71,7 @@ async def test_every_node_of_a_busy_cluster_erases_the_old_key(tmp_path):
             assert await node.cluster.read("counter") == last
 
 
+@pytest.mark.slow
 async def test_the_log_that_is_kept_for_an_offline_node_does_not_preserve_the_old_key(tmp_path):
     async with cluster(tmp_path, "a", "b", "c") as ((leader, _, offline), key):
         engine, old_root = leader.cluster.engine, await leader.store.get(STORED_ROOT)
@@ -80,6 +84,19 @@ async def test_the_log_that_is_kept_for_an_offline_node_does_not_preserve_the_ol
         assert engine.status.first_index <= last_index
 
 
+async def test_the_erasure_leaves_the_log_alone_while_it_is_flushed(tmp_path):
+    async with cluster(tmp_path, "a") as ((node,), _):
+        erasure, engine = KeyErasure(node.store), node.cluster.engine
+
+        def erase_during_flush(state, log):
+            with patch.object(type(log), "is_durable", False), patch.object(log, "wal", wraps=log.wal) as wal:
+                return erasure._erase(b"rekey", state, log) or bool(wal.mock_calls)
+
+        assert not await engine.while_paused(erase_during_flush)
+        await eventually(lambda: engine.while_paused(partial(erasure._erase, b"rekey")))
+
+
+@pytest.mark.slow
 async def test_a_rekey_survives_a_kill_at_each_step(tmp_path, monkeypatch):
     """A copy of the directory is what a process that is killed at that moment leaves behind."""
     copies = []

@@ -9,6 +9,8 @@ import pytest
 from caveau.tests.server.identity import test_credentials
 from caveau.tests.server.identity.test_credentials import ENTITY, User, works
 from caveau.tests.server.identity.test_machines import redeem, session
+from caveau.tests.server.maintenance.test_lockdown import lock_down, restart
+from caveau.tests.server.seal.test_migration import static_seal
 
 pytestmark = pytest.mark.heavy
 server = test_credentials.server
@@ -63,6 +65,22 @@ def request(holder, path, **data):
     return holder.server.call("update", path, data)
 
 
+async def rekey(holder):
+    started = await request(holder, "sys/rotate/root/init", secret_shares=1, secret_threshold=1)
+    return await request(holder, "sys/rotate/root/update", key=holder.server.keys[0], nonce=started.data["nonce"])
+
+
+async def new_seal_key(holder):
+    await restart(holder.server, static_seal("a"), migrate=True)
+    await restart(holder.server, static_seal("b", previous_key_id="a", previous_key="61" * 32))
+    return await holder.server.call("read", "sys/seal-backend-status")
+
+
+async def lockdown(holder):
+    await lock_down(holder.server)
+    return await holder.server.call("read", "sys/lockdown")
+
+
 COLUMNS = {  # how to make each thing, and the words that report it
     "Child tokens": (Holder.token, "child tokens"),
     "Orphan tokens": (Holder.orphan_token, "orphan tokens"),
@@ -87,6 +105,9 @@ ROWS = {
         request, path="identity/machine/bob/join-code", revoke=True, address="https://a"
     ),
     "machine remove": partial(request, path="identity/machine/bob/remove"),
+    "operator rekey": rekey,
+    "A new seal key": new_seal_key,
+    "operator lockdown": lockdown,
 }
 
 

@@ -129,6 +129,16 @@ async def test_a_node_does_not_follow_the_keys_of_another_cluster(name):
         await node.core.barrier.reload()
 
 
+async def test_the_memory_of_a_sealed_node_does_not_decrypt_the_stored_handover():
+    node, key = await start(ShamirSeal())
+    await rekey(node, key)
+    barrier = node.core.barrier
+    messages = barrier.decrypt(HANDOVER, await node.store.get(HANDOVER))
+    assert handover.decrypt(messages, barrier.handover_key) == barrier.keyring.root_key
+    await node.core.seal()
+    assert handover.decrypt(messages, barrier.handover_key) is None
+
+
 async def test_a_damaged_handover_entry_is_rewritten():
     node, _ = await start(ShamirSeal())
     await node.store.commit({HANDOVER: b"damaged"})

@@ -1,0 +1,92 @@
+"""``sys/lockdown`` replaces leaked keys and revokes all tokens, and lists what only the operator can replace."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated, Any
+
+from ...framework import Field, NoParams, Params, read, update
+from ...framework.errors import InvalidRequest, PermissionDenied
+from ..access.requests.request import CoreRequest
+from ..access.requests.subrequests import Subrequests
+from ..access.tokens.entry import random_id
+from ..access.tokens.tokens import SERVICE_PREFIX
+from ..maintenance.lockdown import Lockdown
+from ..mounts.layout import ROOT
+from ..mounts.route_groups import RouteGroup
+from ..seal.rekey import Rekey
+from ..seal.shares import ShareConfig
+from ..seal.unseal import SealCore
+from .lockdown_tasks import remaining_tasks
+
+if TYPE_CHECKING:
+    from ..audit import Broker
+    from ..namespaces.namespaces import Namespaces
+
+_SECRET_FIELDS = frozenset({"key", "keys", "keys_base64", "root_token"})
+_GENERATE_ROOT_PATH = "sys/generate-root/update"
+
+
+class LockdownParams(Params):
+    keys: Annotated[
+        tuple[str, ...], Field("A threshold of the current unseal or recovery shares.", sensitive=True)
+    ] = ()
+    secret_shares: Annotated[int, Field("Number of shares of the new key.")] = 0
+    secret_threshold: Annotated[int, Field("Number of required shares.")] = 0
+
+
+class LockdownRoutes(RouteGroup):
+    audit: Broker
+    seal_core: SealCore
+    rekey: Rekey
+    rekey_recovery: Rekey
+    namespaces: Namespaces
+    suspend: Callable[[], Awaitable[None]]
+    resume: Callable[[], Awaitable[None]]
+
+    @update("lockdown", sudo=True, writes=False)
+    async def start_lockdown(self, req: CoreRequest, p: LockdownParams) -> dict[str, Any]:
+        """Start a rekey that also revokes every token, and return the new shares and a new root token.
+
+        Nothing changes until the new shares are submitted to `verification_path`. The root token works once the
+        lockdown is complete. The caller also needs `update` on `sys/generate-root/update`.
+        """
+        if not Subrequests(req).may("update", _GENERATE_ROOT_PATH):
+            raise PermissionDenied(f"a lockdown creates a root token, so it requires update on {_GENERATE_ROOT_PATH}")
+        if devices := self._exposing_audit_devices(req):
+            raise InvalidRequest(
+                f"these audit devices would record the new keys or token in plaintext: {', '.join(devices)}. Disable "
+                "them, or remove the cause, which is log_raw or the audit_non_hmac settings of sys/"
+            )
+        target, rekey = ("root", self.rekey) if self.seal_core.uses_shamir else ("recovery", self.rekey_recovery)
+        token, config = SERVICE_PREFIX + random_id(), ShareConfig(p.secret_shares, p.secret_threshold)
+        lockdown = Lockdown(self.seal_core, rekey, self.suspend, self.resume)
+        started = await lockdown.start(p.keys, config, self.namespaces.tokens.hash(token))
+        return {
+            **{name: started[name] for name in ("keys", "keys_base64", "verification_nonce")},
+            "verification_path": f"sys/rotate/{target}/verify",
+            "root_token": token,
+        }
+
+    @read("lockdown", sudo=True)
+    async def read_lockdown_tasks(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """List what a leaked snapshot exposes and a lockdown cannot replace, for the mounts of all namespaces."""
+        mounts = {
+            namespace.path + mount.point: mount
+            for namespace in (ROOT, *self.namespaces.tree.live.values())
+            for mount in (await self.namespaces.tenant(namespace)).routing.table.mounts()
+        }
+        return {
+            "tasks": remaining_tasks(mounts, self.seal_core.storage_type),
+            "exposing_audit_devices": self._exposing_audit_devices(req),
+        }
+
+    def _exposing_audit_devices(self, req: CoreRequest) -> list[str]:
+        """Return the devices that an attacker may have added to learn the new keys. Declared ones are the owner's."""
+        config = req.mount.entry.config
+        unhashed = {*(config.audit_non_hmac_request_keys or ()), *(config.audit_non_hmac_response_keys or ())}
+        return [
+            path
+            for path, device in self.audit.devices.items()
+            if not device.entry.declared and (unhashed & _SECRET_FIELDS or device.formatter.is_raw)
+        ]

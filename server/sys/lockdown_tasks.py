@@ -1,0 +1,65 @@
+"""What an operator must do after a lockdown, because other systems or people depend on the exposed secrets."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from ..mounts.mounts import MountInfo
+
+_CLUSTER_TASKS = {
+    "raft": (
+        "The cluster's CA lets an attacker pose as a node. Allow only your own nodes to reach the cluster port, check "
+        "`caveau operator raft list-peers`, and run `caveau write -f sys/storage/raft/authority/rotate`. The old CA "
+        "stays trusted for at least 25 hours."
+    ),
+    "postgresql": "A cluster's CA lets an attacker pose as a node. Let only your nodes reach the cluster port.",
+}
+# Ways to log in come first. The keys are mount types, with "auth/" before those of auth methods.
+_MOUNT_TASKS = {
+    "auth/approle": (
+        "Role IDs are known, so a role with bind_secret_id=false needs a new one. Destroy the secret IDs that you did "
+        "not create or that can be guessed. For a machine, run `caveau machine new-code -revoke`."
+    ),
+    "auth/userpass": "Password hashes are known. Delete unknown users, and run `caveau user reset-password` for all.",
+    "auth/cert": "Stop trusting every CA or certificate whose private key was stored in this server.",
+    "auth/jwt": "Replace the client secret, check the roles, and stop trusting keys that were stored in this server.",
+    "auth/": "Replace the credentials in its configuration, and check its roles and users.",
+    "identity": (
+        "TOTP keys are known: run `caveau user lost-phone` for each user with 2FA. Rotate each OIDC key with "
+        "verification_ttl=0, recreate the OIDC clients, and replace the credentials of MFA providers. Look for "
+        "entities, aliases, group members and passkeys that you did not add."
+    ),
+    "system": (
+        "Look for policies, grants, token roles, mounts, plugins, audit devices, snapshot schedules and webhooks that "
+        "you did not add. Replace the credentials of schedules, webhooks and external keys."
+    ),
+    "pki": "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged.",
+    "ssh": "Replace the CA, and remove the old one from all hosts and clients.",
+    "transit": "Rotate each key, rewrap its data, and raise min_decryption_version. Old signatures can be forged.",
+    "database": (
+        "Run rotate-root for each connection and rotate-role for each static role. Revoke what is left with "
+        "`caveau lease revoke -prefix`, and look for unknown users and open sessions in the database."
+    ),
+    "totp": "Enroll each key again with its service.",
+    "kv": "Change the secrets that are stored here, in the systems that accept them.",
+    "": "Replace the credentials that it stores, and revoke the issued ones with `caveau lease revoke -prefix`.",
+}
+_ALIASES = {"auth/oidc": "auth/jwt", "generic": "kv", "kv-v2": "kv"}
+_ENDS_WITH_TOKENS = ("auth/token", "cubbyhole")
+
+
+def remaining_tasks(mounts: Mapping[str, MountInfo], storage_type: str) -> list[dict[str, Any]]:
+    """Return each task with the paths to which it applies. ``mounts`` is by full path."""
+    paths: dict[str, list[str]] = {}
+    for path, mount in sorted(mounts.items()):
+        table = "auth/" if mount.point.startswith("auth/") else ""
+        kind = table + mount.entry.type.removeprefix("ns_")
+        kind = _ALIASES.get(kind, kind)
+        if kind not in _ENDS_WITH_TOKENS:
+            paths.setdefault(kind if kind in _MOUNT_TASKS else table, []).append(path)
+    tasks = [{"paths": paths[kind], "task": task} for kind, task in _MOUNT_TASKS.items() if kind in paths]
+    if storage_type in _CLUSTER_TASKS:
+        tasks.insert(0, {"paths": ["sys/storage/"], "task": _CLUSTER_TASKS[storage_type]})
+    return tasks

@@ -1,0 +1,203 @@
+"""After a lockdown, the old keys and an old copy of the storage give no token."""
+
+import asyncio
+
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, StoreError
+from caveau.server.access.tokens import tokens
+from caveau.server.core import Core
+from caveau.server.identity import credentials
+from caveau.server.seal.init import initialize
+from caveau.storage.seals.group import SealGroup
+from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.server.harness import Server
+from caveau.tests.server.seal.old_keys import readable_entries
+from caveau.tests.server.seal.test_migration import static_seal
+from caveau.tests.server.seal.test_old_keys import LoggingStore
+
+BATCH = {"policies": ["default"], "type": "batch", "at": "auth/token/create-orphan"}
+
+
+@pytest.fixture
+async def server():
+    server = await Server(LoggingStore()).start()
+    yield server
+    await server.seal()
+
+
+async def restart(server, seal, *, migrate=False):
+    await server.seal()
+    server.core = Core(server.core.config, server.store, SealGroup({"static": seal}), clock=server.clock)
+    await server.core.seal.unseal(server.keys[0], migrate=migrate)
+    await server.core.seal.maintain()
+
+
+async def start(server, token=None, **changes):
+    body = {"keys": server.keys, "secret_shares": 1, "secret_threshold": 1} | changes
+    return (await server.call("update", "sys/lockdown", body, token)).data
+
+
+async def verify(server, started):
+    for key in started["keys"]:
+        await server.call("update", started["verification_path"], {"key": key, "nonce": started["verification_nonce"]})
+
+
+def adopt(server, started):
+    server.keys, server.root = started["keys"], started["root_token"]
+
+
+async def lock_down(server, **changes):
+    await verify(server, started := await start(server, **changes))
+    adopt(server, started)
+
+
+async def accepts(server, token):
+    try:
+        await server.call("read", "auth/token/lookup-self", token=token)
+    except PermissionDenied:
+        return False
+    return True
+
+
+async def test_an_old_copy_forges_no_token_and_cannot_read_the_new_generation(server):
+    await lock_down(server)
+    copy = Server()
+    await copy.store.commit({key: await server.store.get(key) for key in await server.keys_stored()})
+    copy.keys, copy.root = server.keys, server.root
+    await copy.unseal()
+    forged = await copy.token(**BATCH)
+    await copy.seal()
+    assert await accepts(server, forged)
+    await lock_down(server, secret_shares=2, secret_threshold=2)
+    assert [await accepts(server, token) for token in (forged, copy.root, server.root)] == [False, False, True]
+    readable = dict(await readable_entries(ShamirSeal(bytes.fromhex(copy.keys[0])), server.store.log))
+    assert readable[tokens.BATCH_GENERATION_KEY] != await server.tenant.store.get(tokens.BATCH_GENERATION_KEY)
+
+
+async def test_nothing_changes_until_the_new_shares_are_verified(server):
+    started = await start(server)
+    with pytest.raises(InvalidRequest, match="incorrect key shares"):
+        await verify(server, started | {"keys": server.keys})
+    assert [await accepts(server, token) for token in (server.root, started["root_token"])] == [True, False]
+    await lock_down(server)
+    assert not await accepts(server, started["root_token"])
+
+
+@pytest.mark.parametrize("keys", [[], ["ab" * 32]])
+async def test_a_token_without_the_shares_starts_nothing(server, keys):
+    with pytest.raises(InvalidRequest, match="key shares"):
+        await start(server, keys=keys)
+    assert not (await server.core.rekey.status())["started"]
+
+
+async def test_a_policy_that_denies_generating_a_root_token_denies_a_lockdown(server):
+    rules = 'path "sys/*" { capabilities = ["update", "sudo"] }\n'
+    await server.policy("operator", rules)
+    await start(server, token := await server.token(["operator"]))
+    await server.policy("operator", rules + 'path "sys/generate-root/*" { capabilities = ["deny"] }')
+    with pytest.raises(PermissionDenied, match="generate-root"):
+        await start(server, token)
+
+
+@pytest.mark.parametrize(("path", "body"), [
+    ("audit/raw", {"type": "file", "options": {"file_path": "discard", "log_raw": "true"}}),
+    ("mounts/sys/tune", {"audit_non_hmac_response_keys": ["keys"]}),
+])  # fmt: skip
+async def test_no_audit_device_learns_the_new_keys(server, path, body):
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": "stdout"}})
+    await lock_down(server)
+    await server.call("update", f"sys/{path}", body)
+    with pytest.raises(InvalidRequest, match="in plaintext"):
+        await start(server)
+
+
+async def test_auto_unseal_gets_a_recovery_key_that_the_old_seal_key_does_not_decrypt(server, caplog):
+    caplog.set_level("INFO")
+    await restart(server, static_seal("a"), migrate=True)
+    caplog.clear()
+    await restart(server, static_seal("b", previous_key_id="a", previous_key="61" * 32))
+    assert "operator lockdown" in caplog.text
+    old_keys, saved = server.keys, asyncio.Queue()
+    await lock_down(server)
+    await restart(server, static_seal("b"))
+    with pytest.raises(InvalidRequest, match="recovery key does not match"):
+        await start(server, keys=old_keys)
+    server.core.seal.root_key.on_unseal_key = saved.put
+    await lock_down(server)
+    assert [saved.get_nowait().hex()] == server.keys
+
+
+async def test_a_server_without_recovery_keys_says_how_to_create_them():
+    server = Server()
+    server.core = Core(server.core.config, server.store, SealGroup({"static": static_seal("a")}), clock=server.clock)
+    server.root = (await initialize(server.core.seal, recovery_shares=0, recovery_threshold=0))["root_token"]
+    with pytest.raises(InvalidRequest, match="sys/rotate/recovery/init"):
+        await start(server)
+    await server.seal()
+
+
+async def test_an_interrupted_revocation_is_finished_once_before_any_request_is_served(server, monkeypatch):
+    async def fail(*_):
+        raise StoreError("the disk is full")
+
+    started, old_root = await start(server), server.root
+    with monkeypatch.context() as patch:
+        patch.setattr(credentials, "revoke_after_repair", fail)
+        with pytest.raises((StoreError, Sealed)):
+            await verify(server, started)
+    assert server.core.seal.sealed
+    adopt(server, started)
+    results = await server.unseal_during(lambda: accepts(server, old_root))
+    assert True not in [*results, await accepts(server, old_root)]
+    later = await server.token()
+    await server.seal()
+    await server.unseal()
+    assert await accepts(server, later)
+
+
+def pause(monkeypatch, module, name):
+    """Make a function wait. Returns the event that it sets, and the one that lets it continue."""
+    function, reached, released = getattr(module, name), asyncio.Event(), asyncio.Event()
+
+    async def paused(*arguments):
+        reached.set()
+        await released.wait()
+        return await function(*arguments)
+
+    monkeypatch.setattr(module, name, paused)
+    return reached, released
+
+
+async def test_no_token_is_created_during_a_lockdown_which_outlasts_its_request(server, monkeypatch):
+    reached, released = pause(monkeypatch, credentials, "revoke_after_repair")
+    request = asyncio.create_task(verify(server, started := await start(server)))
+    await reached.wait()
+    request.cancel()
+    with pytest.raises(Sealed):
+        await server.token()
+    released.set()
+    await asyncio.wait([request])
+    assert [await accepts(server, token) for token in (server.root, started["root_token"])] == [False, True]
+
+
+async def test_a_request_from_before_the_lockdown_gets_no_batch_token_afterwards(server, monkeypatch):
+    reached, released = pause(monkeypatch, tokens, "_batch_associated_data")
+    request = asyncio.create_task(server.token(**BATCH))
+    await reached.wait()
+    await lock_down(server)
+    released.set()
+    with pytest.raises(Sealed):
+        await request
+
+
+async def test_a_lockdown_covers_all_namespaces_and_lists_their_mounts(server):
+    await server.call("update", "sys/namespaces/team")
+    for path, type_ in (("auth/ci", "approle"), ("auth/dir", "ldap"), ("mounts/ca", "pki"), ("mounts/dir", "ldap")):
+        await server.call("update", f"team/sys/{path}", {"type": type_})
+    token = await server.token(["default"], at="team/auth/token/create-orphan")
+    assert await accepts(server, token)
+    await lock_down(server)
+    assert not await accepts(server, token)
+    assert [" ".join(task["paths"]) for task in (await server.call("read", "sys/lockdown")).data["tasks"]] == [
+        "team/auth/ci/", "team/auth/dir/", "identity/ team/identity/", "sys/ team/sys/", "team/ca/", "team/dir/",
+    ]  # fmt: skip
