@@ -45,7 +45,7 @@ def add(run: Invocation) -> int:
                 text = _extended_text(directory, flags, run.args) if run.args else None
                 project = load_project(directory, text)
                 require_trusted_commands(project)
-                secrets = {path: syncer.source(machine).read(path) for path in project.secrets}
+                secrets = {path: syncer.source(machine).read(path, state) for path in project.secrets}
                 changes = plan(project, state, secrets, "" if flags.get_bool("force") else "this command with -force")
             except (ProjectError, Outage) as error:
                 raise CommandError(f"Nothing was changed. {error}") from None

@@ -150,7 +150,7 @@ class Syncer:
             return
 
         def update() -> None:
-            secrets = {path: source.read(path) for path in project.secrets}
+            secrets = {path: source.read(path, state) for path in project.secrets}
             force_command = "" if force else f"caveau sync -force {shlex.quote(state.directory)}"
             changes = plan(project, state, secrets, force_command)
             try:

@@ -81,11 +81,10 @@ def _edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) 
 
 def _loss_objection(file: File, state: State, secrets: Mapping[str, Fetched], lost: set[str]) -> ProjectError | None:
     for path in file.secrets:
-        offered, held = secrets[path].version, state.versions.get(path)
-        if held and offered.created < held.created:
+        if secrets[path].is_rolled_back:
             return ProjectError(
                 "older",
-                f"The server's version {offered.number} of {path} is older than version {held.number}, which "
+                f"The server's history of {path} lacks the version {state.versions[path].number} that "
                 f"{file.path} has received. The server may have been restored from a backup.",
             )
     if lost:  # "kv put" in place of "kv patch" must not give a service an empty password.

@@ -27,8 +27,11 @@ _T = TypeVar("_T")
 
 
 class Fetched(NamedTuple):
+    """``is_rolled_back`` means that the server has lost the delivered version, so the host may have the only copy."""
+
     fields: dict[str, Any]
     version: Version
+    is_rolled_back: bool
 
 
 class Source:
@@ -68,10 +71,10 @@ class Source:
             self.revisions = revisions
         return True
 
-    def read(self, path: str) -> Fetched:
+    def read(self, path: str, state: State) -> Fetched:
         """Raises ProjectError or Outage."""
         try:
-            return self._call(lambda client: self._read(client, path))
+            return self._call(lambda client: self._read(client, path, state.versions.get(path, Version())))
         except SecretNotFound as error:
             raise ProjectError("missing", f"Cannot read {path}: {error}.") from None
         except ClientError as error:
@@ -90,18 +93,15 @@ class Source:
             with suppress(ClientError):
                 self._client.write("auth/token/revoke-self")
 
-    def _read(self, client: Client, path: str) -> Fetched:
+    def _read(self, client: Client, path: str, held: Version) -> Fetched:
         # The mount is looked up again after a failure, because it may have been upgraded or replaced.
         mount = self._mounts.pop(path, None) or find_mount(client, path)
         if not mount.is_kv:
             raise ProjectError("config", f'{path} is not a KV secret. For secrets with leases, use "caveau agent".')
         fields, metadata, _ = read_fields(client, mount, path)
         self._mounts[path] = mount
-        if not metadata:
-            return Fetched(fields, Version())
-        return Fetched(
-            fields, Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
-        )
+        offered = _version_of(metadata)
+        return Fetched(fields, offered, _is_rolled_back(client, mount, path, held, offered))
 
     def _call(self, request: Callable[[Client], _T]) -> _T:
         try:
@@ -128,6 +128,27 @@ def user_name() -> str:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
+
+
+def _version_of(metadata: dict[str, Any]) -> Version:
+    if not metadata:
+        return Version()
+    return Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
+
+
+def _is_rolled_back(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> bool:
+    """An edit after a restore has a new time, but its other fields are old, so the secret's history decides."""
+    if 1 < offered.number <= held.number:
+        return offered != held
+    if 0 < held.number < offered.number:
+        try:
+            return _version_of(read_fields(client, mount, f"{path}?version={held.number}").metadata) != held
+        except SecretNotFound:
+            pass  # It has been deleted or pruned.
+        except APIError as error:
+            if error.status != 403:  # A policy may allow only the latest version.
+                raise
+    return offered.created < held.created  # A secret that was created anew has inherited no fields.
 
 
 def _summary(state: State) -> dict[str, Any]:

@@ -17,7 +17,7 @@ SERVICE_LOCK = "service"
 
 
 class Version(NamedTuple):
-    """A restore or a recreation reuses numbers, so only ``created`` orders versions. Both are 0 in KV version 1."""
+    """A restore or a recreation reuses numbers, so ``created`` tells versions apart. Both are 0 in KV version 1."""
 
     number: int = 0
     created: float = 0.0

@@ -131,6 +131,29 @@ def test_a_recreated_secret_is_delivered_and_an_older_one_with_the_same_number_i
     assert files_with(result) == 3
 
 
+def test_edits_after_a_restore_do_not_bring_back_the_other_fields(host):
+    host.caveau("kv", "move", "secret/nas/app", "secret/backup")
+    for _ in range(3):
+        host.rotate("hunter2")
+        host.sync()
+    host.caveau("kv", "metadata", "delete", "secret/nas/app")
+    host.caveau("kv", "move", "secret/backup", "secret/nas/app")
+    for number in ("lower", "equal", "higher"):
+        host.caveau("kv", "patch", "secret/nas/app", f"USER_NAME={number}")
+        output = host.sync(code=2)
+        assert (files_with("hunter2"), host.statuses()) == (3, ["older"])
+    follow_advice(host, output, "caveau kv")
+    host.sync()
+
+
+@pytest.mark.parametrize("removal", ["delete -versions=1", "destroy -versions=1", "metadata put -max-versions=1"])
+def test_a_rotation_arrives_although_the_delivered_version_was_removed(host, removal):
+    host.caveau("kv", *removal.split(), "secret/nas/app")
+    host.rotate("hunter2")
+    host.sync()
+    assert files_with("hunter2") == 3
+
+
 def test_the_command_is_due_until_it_succeeds_but_never_runs_without_its_files(host):
     Path("broken").touch()
     host.rotate("hunter2")
