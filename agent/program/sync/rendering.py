@@ -70,8 +70,14 @@ def _render_env(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
 def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
     from ... import template  # Most hosts have no templates, and save the memory.
 
+    def index(value: Any, *keys: Any) -> Any:
+        """Go's function accepts a missing key even in strict mode, which a pipeline turns into an empty password."""
+        if (element := template.FUNCTIONS["index"](value, *keys)) is None:
+            raise template.TemplateError("index: the field is missing or null")
+        return element
+
     scratch = template.Scratch().as_struct()
-    functions = {**template.FUNCTIONS, "scratch": lambda: scratch}
+    functions = {**template.FUNCTIONS, "index": index, "scratch": lambda: scratch}
     unsupported = dict.fromkeys(("secret", "secrets", "pkiCert"), f"name the secret in {FILE_NAME}, and write .FIELD")
     try:
         parsed = template.Template(source, file.delimiters[0], file.delimiters[1], strict=True)
@@ -82,6 +88,6 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
     except ImportError as error:
         problem = f"a function needs {error.name}, which comes with a full installation of Caveau"
         raise ProjectError("render", f"Cannot render {file.path}: {problem}.") from None
-    if _NO_VALUE in text and _NO_VALUE not in source:  # As in Go, "index" accepts a missing key even in strict mode.
+    if _NO_VALUE in text and _NO_VALUE not in source:
         raise ProjectError("missing", f"The template of {file.path} prints a field that is missing or null.")
     return text.encode(errors="surrogateescape")

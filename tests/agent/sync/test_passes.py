@@ -66,7 +66,7 @@ def test_a_failure_leaves_the_last_good_files(host, command, status):
     assert (files_with("hunter1"), runs(), host.statuses()) == (3, 1, [status])
 
 
-@pytest.mark.parametrize("template", ["[[ .GONE ]]", '[[ index . "gone" ]]', "[[ if ]]"])
+@pytest.mark.parametrize("template", ["[[ .GONE ]]", '[[ index . "gone" | toJSON ]]', "[[ if ]]"])
 def test_a_broken_template_stops_its_whole_project_and_no_other(host, template):
     Path("../other").mkdir()
     with contextlib.chdir("../other"):
