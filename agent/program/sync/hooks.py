@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Collection, Sequence
@@ -31,11 +32,14 @@ def compose_files(directory: Path) -> list[Path]:
 def require_trusted_commands(project: Project) -> None:
     """Check the Compose files, and the project's files that the commands name. Raises ProjectError or OSError."""
     directory = project.directory
-    named = {directory / word for word in (*project.compose, *project.command)}
-    named -= {directory / file.path for file in project.files}
-    for path in (*named, *(compose_files(directory) if project.compose else ())):
-        if path.is_relative_to(directory) and os.path.isfile(path):
-            require_trusted(path)
+    paths = {directory / word for word in (*project.compose[:1], *project.command)}
+    paths = {path for path in paths if path.is_relative_to(directory)}
+    paths -= {directory / file.path for file in project.files}
+    if project.compose:  # An env file can name any other Compose file, in COMPOSE_FILE.
+        names = [re.sub("^(--[a-z-]+=|-f=?)", "", word) for word in project.compose[1:]]
+        paths.update(compose_files(directory), (directory / name for name in (".env", *names)))
+    for path in filter(os.path.isfile, sorted(paths)):
+        require_trusted(path)
 
 
 class Hooks:

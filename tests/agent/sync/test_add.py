@@ -87,6 +87,21 @@ def test_a_project_that_others_can_write_is_not_run(host, name):
     assert (files_with("hunter1"), runs()) == (3, 1)
 
 
+@pytest.mark.parametrize("name", [".env", "a.yaml", "../b.yaml"])
+def test_compose_is_not_run_with_a_file_that_others_can_write(host, name):
+    host.add_project()
+    compose = f'compose = ["true", "--file=a.yaml", "-f", "{Path.cwd().parent}/b.yaml"]\n'
+    Path("caveau.toml").write_text(compose + PROJECT)
+    Path(name).touch()
+    Path(name).chmod(0o646)
+    host.rotate("hunter2")
+    assert "chmod go-w" in host.sync(code=2)
+    assert runs() == 1
+    Path(name).chmod(0o644)
+    host.sync()
+    assert runs() == 2
+
+
 def test_root_keeps_a_files_owner_and_trusts_nothing_of_another_user(host):
     require_namespaces()  # implies root
     host.add_project()
