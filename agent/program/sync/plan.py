@@ -49,7 +49,8 @@ def _plan_file(project: Project, state: State, file: File, secrets: Mapping[str,
         data = render(file, fields, old.data if old else None)
     base = old or Content(b"")
     wanted = file.mode, file.user, file.group
-    new = Content(data, *(kept if value < 0 else value for value, kept in zip(wanted, base[1:], strict=True)))
+    mode, user, group = (kept if value < 0 else value for value, kept in zip(wanted, base[1:4], strict=True))
+    new = Content(data, mode, user, group, base.acl)
     delivered = Delivered(digest(data), digest(values_of(file, data)), inputs, sorted(fields) if file.is_env else [])
     has_new_values = last is not None and last.values != delivered.values
     objection = None

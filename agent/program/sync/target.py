@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
@@ -18,6 +19,7 @@ from .errors import ProjectError
 from .state import Record
 
 _MAX_FILE_BYTES = 32 << 20  # the default limit of a request
+_ACL_ATTRIBUTE = "system.posix_acl_access"
 
 
 class Content(NamedTuple):
@@ -25,6 +27,7 @@ class Content(NamedTuple):
     mode: int = 0o600
     user: int = -1
     group: int = -1
+    acl: bytes = b""  # Without it, the mode would give the group what the ACL gives to single users.
 
 
 class Target:
@@ -41,7 +44,9 @@ class Target:
             if not stat.S_ISREG(status.st_mode) or status.st_size > _MAX_FILE_BYTES:
                 raise OSError("it must be a regular file of at most 32 MiB. For a symbolic link, name its target")
             with open(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "rb") as file:
-                return Content(file.read(status.st_size), status.st_mode & 0o777, status.st_uid, status.st_gid)
+                status = os.fstat(file.fileno())  # The directory's owner may have swapped the file.
+                data = file.read(min(status.st_size, _MAX_FILE_BYTES))
+                return Content(data, status.st_mode & 0o777, status.st_uid, status.st_gid, _read_acl(file.fileno()))
         return None
 
     def stage(self, content: Content) -> None:
@@ -60,6 +65,8 @@ class Target:
                     file.flush()
                     with self._errors("set the owner of"):
                         os.fchown(handle, content.user, content.group)
+                    if sys.platform == "linux" and content.acl:
+                        os.setxattr(handle, _ACL_ATTRIBUTE, content.acl)
                     os.fchmod(handle, content.mode)
                     sync(handle)
                 sync(directory)
@@ -79,6 +86,13 @@ class Target:
             yield
         except OSError as error:
             raise ProjectError("write", f"Cannot {action} {self._path}: {error.strerror or error}.") from None
+
+
+def _read_acl(handle: int) -> bytes:
+    with suppress(OSError):  # The file or its file system has none.
+        if sys.platform == "linux":
+            return os.getxattr(handle, _ACL_ATTRIBUTE)
+    return b""
 
 
 @contextmanager

@@ -7,6 +7,7 @@ import errno
 import json
 import os
 import shlex
+import struct
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -108,6 +109,18 @@ def test_an_edit_can_be_kept_or_discarded(host, name, advice, result):
     follow_advice(host, output, advice)
     host.sync()
     assert (files_with(result), runs()) == (3, 2)
+
+
+def test_an_acl_survives_a_rotation(host):
+    # This is the result of "setfacl -m u:UID:r" for a file with mode 0600.
+    acl = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, os.getuid(), 4, 0, -1, 16, 4, -1, 32, 0, -1)
+    try:
+        os.setxattr(".env", "system.posix_acl_access", acl)
+    except (AttributeError, OSError):
+        pytest.skip("this file system has no POSIX ACLs")
+    host.rotate("hunter2")
+    host.sync()
+    assert (files_with("hunter2"), os.getxattr(".env", "system.posix_acl_access")) == (3, acl)
 
 
 def test_a_new_comment_survives_a_rotation(host):
