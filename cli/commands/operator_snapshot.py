@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import sys
+import tempfile
 from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .. import files, outputs, terminal, values
 from ..client import APIError, ClientError
-from ..command import ONE, Arity, Command, Group
+from ..command import IS_CLIENT_FILE, ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..global_flags import IGNORED_HTTP_FLAGS
@@ -49,7 +50,13 @@ def save(run: Invocation) -> int:
         with run.client.stream_lines(_PATH, {}) as chunks:
             file.writelines(chunks)
         file.flush()
-        meta = verify(Path(file.name))
+        if not IS_CLIENT_FILE:  # Checksums do not show whether the server has sent entries that a restore accepts.
+            from ...storage.snapshots.archive import unpack
+
+            with tempfile.TemporaryDirectory(dir=Path(file.name).parent) as directory:
+                meta = unpack(Path(file.name), Path(directory), allow_vault=True).meta
+        else:
+            meta = verify(Path(file.name))
     if reason := incomplete_reason(meta):
         raise CommandError(
             f"The file was saved, but {reason}. Keep your last complete snapshot, and run `caveau operator verify`.", 2

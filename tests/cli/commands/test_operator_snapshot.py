@@ -20,6 +20,8 @@ from caveau.server.config import ServerConfig, load
 from caveau.server.core import Core
 from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
+from caveau.storage.entry_stream import entry_size
+from caveau.storage.snapshots.archive import archive_chunks
 from caveau.tests.support.peers import caveau_server_sealed
 
 from ...server.maintenance.snapshots.snapshotting import on_disk, put, save
@@ -297,6 +299,15 @@ def test_an_incomplete_download_does_not_replace_the_file(caveau, tmp_path):
     assert result.code == 1
     assert "not a snapshot" in result.err
     assert file.read_bytes() == b"the one before"
+
+
+def test_a_snapshot_with_valid_checksums_and_invalid_entries_is_not_saved(caveau, tmp_path, monkeypatch):
+    size = entry_size(b"key", b"value")
+    monkeypatch.setattr("caveau.storage.snapshots.archive.encode_entries", lambda _: [b"\x7f" * size])
+    snapshot = b"".join(archive_chunks([], size, {"caveau": "0.6.0"}, bytes))
+    with serving(StubResponse(200, snapshot)) as stub:
+        result = caveau("operator", "raft", "snapshot", "save", f"-address={stub.address}", str(tmp_path / "a.snap"))
+    assert (result.code, (tmp_path / "a.snap").exists()) == (1, False)
 
 
 def test_save_follows_symlinks(caveau, files, tmp_path):

@@ -74,7 +74,9 @@ def parse(module):
 def executed(nodes):
     for node in nodes:
         is_declaration = isinstance(node, ast.Call) and getattr(node.func, "id", "") == "Command"
-        if not is_declaration and not (isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test)):
+        if isinstance(node, ast.If) and ast.unparse(node.test) == "not IS_CLIENT_FILE":
+            yield from executed(node.orelse)
+        elif not is_declaration and not (isinstance(node, ast.If) and "TYPE_CHECKING" in ast.unparse(node.test)):
             yield node
             yield from executed(ast.iter_child_nodes(node))
 
