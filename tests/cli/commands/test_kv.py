@@ -178,3 +178,10 @@ def test_an_invalid_or_conflicting_generated_field_writes_nothing(caveau: Runner
     with serving() as stub:
         code, _, errors = run(caveau, stub, "kv", "patch", f"-generate={form}", "-remove-data=old", "kv/app", "user=u")
     assert (code, stub.requests, "hunter2" in errors) == (1, [], False)
+
+
+@pytest.mark.parametrize("command", ["put", "patch"])
+def test_generate_after_the_path_is_not_stored_as_a_field(caveau: Runner, command: str) -> None:
+    with serving(MOUNT, WRITTEN) as stub:
+        code, _, errors = run(caveau, stub, "kv", command, "secret/app", "-generate=PW")
+    assert (code, stub.requests, "before the path" in errors) == (1, [], True)
