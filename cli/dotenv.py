@@ -47,8 +47,8 @@ _COMMAND_NAME = re.compile(r"PROMPT_COMMAND|BASH_(ALIASES|CMDS)|(chpwd|periodic|
 _SUBSTITUTION = re.compile(r"\$(?![A-Za-z0-9_ ]|\{[A-Za-z0-9_]+\}|\Z)|`|\\[0-7]")
 
 # Podman keeps quotes, so they are used only where needed. In an assignment, a shell expands no wildcards, and a tilde
-# only at the start or after a separator. After "export", it does expand braces.
-_NEEDS_QUOTES = re.compile(r"""[\s\x00-\x1f\x7f-\x9f\ufeff"$&'();<>\\`{|}]|^#|(^|[:=])~""")
+# only at the start or after a separator. After "export", it does expand braces. Node.js ends a value at any #.
+_NEEDS_QUOTES = re.compile(r"""[\s\x00-\x1f\x7f-\x9f\ufeff"#$&'();<>\\`{|}]|(^|[:=])~""")
 _RAW_LINE = re.compile(r"^[ \t]*([^#\s].*?)\r?$", re.MULTILINE)
 _UNSAFE_IN_SINGLE_QUOTES = re.compile(r"['\\\x00-\x1f\x7f-\x9f]")
 # A backtick means nothing to Compose, but would run a command if someone loaded the file into a shell.

@@ -162,7 +162,7 @@ export function parseDotenv(
 
 /** Quote a value in the simplest way that preserves it. */
 function quote(value: string): string {
-  if (!/[\s\p{Cc}"$&'();<>\\`{|}]|^#|(^|[:=])~/u.test(value)) return value;
+  if (!/[\s\p{Cc}"#$&'();<>\\`{|}]|(^|[:=])~/u.test(value)) return value;
   if (!/['\\\p{Cc}]/u.test(value)) return `'${value}'`;
   const escape = (character: string): string =>
     `\\${ESCAPE_BY_CHARACTER[character] ?? character.charCodeAt(0).toString(8).padStart(4, "0")}`;
