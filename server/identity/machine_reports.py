@@ -29,11 +29,12 @@ FAILURES: Final = {
     "missing": "a secret or a field is missing",
     "older": "the server has an older secret than the host",
     "other": "the update failed",
+    "pending": "its command has not finished",
     "render": "a file cannot be rendered",
     "write": "a file cannot be written",
 }
 """A host sends only these keywords, so that no value and no output of a command can be part of a report."""
-_STATUSES: Final = ("current", "unknown", "behind", "failing")  # from best to worst
+_STATUSES: Final = ("current", "unknown", "pending", "behind", "failing")  # from best to worst
 _OVERDUE_SECONDS: Final = 3600
 _MAX_NAMED_PROJECTS: Final = 5
 
@@ -114,13 +115,14 @@ class MachineReports:
         for host_name, host in sorted(report.hosts.items()):
             projects, last_seen = list[dict[str, Any]](), self._last_seen.get(alias_id, {}).get(host_name)
             for name, project in sorted(host["projects"].items()):
-                secrets = {}
+                secrets, is_pending = {}, project["failure"] == "pending"  # which is a problem only when overdue
                 for path, version in project["secrets"].items():
                     await yielder.maybe_yield()
                     visible_version = version if self.is_readable(path, may) else None
                     status, latest, _ = await self._compare(path, visible_version, last_seen or host["time"])
+                    status = "pending" if is_pending and status == "current" else status
                     secrets[path] = {"latest_version": latest, "status": status, "version": version}
-                failure = FAILURES.get(project["failure"], project["failure"])
+                failure = "" if is_pending else FAILURES.get(project["failure"], project["failure"])
                 status = "failing" if failure else _worst_status(*secrets.values())
                 projects.append({"failure": failure, "name": name, "secrets": secrets, "status": status})
             hosts.append({

@@ -32,6 +32,8 @@ def deliver(project: Project, state: State, secrets: Mapping[str, Fetched], chan
         files={change.file.path: change.delivered for change in changes},
         staged={change.file.path: _digest_of(change.old) for change in writes},
         is_command_due=state.is_command_due or any(change.is_news for change in changes),
+        failure="",  # An earlier failure must not be reported while the command runs.
+        message="",
     )
     try:
         for change in writes:

@@ -152,8 +152,7 @@ def _is_rolled_back(client: Client, mount: Mount, path: str, held: Version, offe
 
 
 def _summary(state: State) -> dict[str, Any]:
-    # A command that is still running has not succeeded yet.
-    failure = state.failure or ("command" if state.is_command_due else "")
+    failure = state.failure or ("pending" if state.is_command_due else "")
     versions = {path: version.number for path, version in state.versions.items()}
     return {"secrets": versions, "failure": failure} if failure else {"secrets": versions}
 

@@ -261,6 +261,17 @@ def test_the_owner_sees_the_result_of_each_pass(host):
     assert reported() == []
 
 
+def test_a_slow_command_is_not_shown_as_failing(host):
+    host.caveau("kv", "delete", "secret/nas/app")
+    host.sync(code=2)
+    Path("caveau.toml").write_text(PROJECT.replace("test !", "sleep 999; test !"))
+    host.rotate("hunter2")
+    with contextlib.closing(Syncer(0.01)) as syncer:
+        syncer.run_pass(Record.all())
+        assert host.statuses() == ["pending"]
+        assert json.loads(host.caveau("machine", "show", "-format=json", "nas"))["status"] == "pending"
+
+
 @pytest.mark.parametrize("is_array", [False, True])
 def test_compose_recreates_only_the_services_that_should_run(host, monkeypatch, is_array):
     """The tests have no container engine, so a script prints Compose's listing, in its new and its old format."""

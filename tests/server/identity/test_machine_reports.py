@@ -74,6 +74,13 @@ async def test_the_owner_sees_a_rotation_arrive(server, token):
     assert (await show(server))["hosts"] == []
 
 
+async def test_a_running_command_is_a_problem_only_after_an_hour(server, token):
+    await report(server, token, {APP: 1}, failure="pending")
+    assert (await show(server))["status"] == "pending"
+    assert not await problems(server, 600)
+    assert "has not finished" in str(await problems(server))
+
+
 async def test_an_unchanged_report_writes_nothing(server, token, monkeypatch):
     revisions = await report(server, token, {APP: 1}, failure="edited")
     server.clock.advance(60)

@@ -14,7 +14,7 @@ import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { type Delivery, type Host, listMachines, machineHref, MACHINES_PATH, type Status } from "./machines-api";
 
-const BADGE_KINDS = { current: "good", behind: "soon", failing: "bad" } as const;
+const BADGE_KINDS = { current: "good", pending: "soon", behind: "soon", failing: "bad" } as const;
 
 export function StatusBadge({ status }: { status: Status }): JSX.Element {
   return status === "unknown" ? <Badge>unknown</Badge> : <Badge kind={BADGE_KINDS[status]}>{status}</Badge>;

@@ -16,7 +16,7 @@ export interface MachineName {
   mount: string;
 }
 
-export type Status = "current" | "unknown" | "behind" | "failing";
+export type Status = "current" | "unknown" | "pending" | "behind" | "failing";
 
 export interface Delivery {
   status: Status;
