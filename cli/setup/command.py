@@ -152,8 +152,11 @@ def _setup(run: Invocation, site: Site) -> int:
     if notify_urls:
         notifications.store(site, notify_urls)
     restart = changed or bool(change) or notifies
-    _start(run, site, snapshot, change, disk, restart=restart, awaits_snapshot=awaits_snapshot)
-    return run.echo(lockdown_report) if locks_down else 0
+    try:
+        _start(run, site, snapshot, change, disk, restart=restart, awaits_snapshot=awaits_snapshot)
+    finally:
+        print(lockdown_report, end="")  # the lockdown is complete even if the start fails
+    return 0
 
 
 def _restore(

@@ -84,7 +84,7 @@ def perform(run: Invocation, site: Site, runner: Service) -> str:
     except BaseException:
         terminal.error("\nThe lockdown is NOT complete, and the server may be stopped. Run this command again.")
         raise
-    return f"\nThe keys were replaced, and all tokens were revoked.\n{tasks}"
+    return f"\nThe keys were replaced, and all tokens were revoked.\n{tasks}\n"
 
 
 def _select_keys(site: Site, server: PrivateServer) -> None:
@@ -126,7 +126,10 @@ def _replace_credentials(run: Invocation, site: Site, server: PrivateServer) -> 
     tasks = operator_lockdown.complete(admin.client, started, started["keys_base64"])
     admin.replace_token(started["root_token"])
     admin.check_login(password)  # an attacker could still change it until the tokens were revoked
+    earlier = set(site.snapshots.glob("*.snap"))
     daily_snapshot.repeat(site, admin, server)
+    if set(site.snapshots.glob("*.snap")) <= earlier:
+        return f"{tasks}\n\nThere is no snapshot with the new keys in {site.snapshots} yet. Check the Snapshots page."
     return tasks
 
 

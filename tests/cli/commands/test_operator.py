@@ -260,6 +260,7 @@ def test_a_verified_rekey_shows_the_warnings(caveau: Runner, monkeypatch: pytest
         result = caveau("operator", "rekey", "-verify", "-nonce=n", "new-key")
     assert result.code == 0
     assert "can still decrypt" in result.err
+    assert "operator lockdown" in result.out
 
 
 def test_new_keys_are_not_lost_when_the_disk_is_full(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -24,6 +24,7 @@ def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key
     result, new_key = home.setup(), key_file.read_text()
     assert result.returncode == 0, result.stderr
     assert new_key != old_key
+    assert "no snapshot with the new keys" not in result.stdout
     assert "'raw/' was disabled" in result.stderr
     assert all(text in result.stdout for text in (new_key, "all tokens were revoked", "\npki/\n", "authority/rotate"))
     assert not key_file.with_suffix(".key.new").exists()

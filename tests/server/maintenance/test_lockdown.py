@@ -103,8 +103,8 @@ async def test_a_policy_that_denies_generating_a_root_token_denies_a_lockdown(se
     ("audit/raw", {"type": "file", "options": {"file_path": "discard", "log_raw": "true"}}),
     ("mounts/sys/tune", {"audit_non_hmac_response_keys": ["keys"]}),
 ])  # fmt: skip
-async def test_no_audit_device_learns_the_new_keys(server, path, body):
-    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": "stdout"}})
+async def test_no_audit_device_learns_the_new_keys(server, tmp_path, path, body):
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
     await lock_down(server)
     await server.call("update", f"sys/{path}", body)
     with pytest.raises(InvalidRequest, match="in plaintext"):
