@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
@@ -77,7 +77,7 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
         return element
 
     scratch = template.Scratch().as_struct()
-    functions = {**template.FUNCTIONS, "index": index, "scratch": lambda: scratch}
+    functions: dict[str, Callable[..., Any]] = {**template.FUNCTIONS, "index": index, "scratch": lambda: scratch}
     unsupported = dict.fromkeys(("secret", "secrets", "pkiCert"), f"name the secret in {FILE_NAME}, and write .FIELD")
     try:
         parsed = template.Template(source, file.delimiters[0], file.delimiters[1], strict=True)
