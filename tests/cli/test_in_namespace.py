@@ -157,6 +157,7 @@ monitor
 operator generate-root -status
 operator init
 operator key-status
+operator lockdown
 operator raft autopilot get-config
 operator raft autopilot set-config -min-quorum=3
 operator raft autopilot state
