@@ -4,9 +4,9 @@ A peer is identified by its certificate, never by what it sends, and the TLS con
 belongs to this cluster. A node dials every member until it has two connections to it, and also uses those that others
 have opened. A new node that does not know any members yet can therefore still respond.
 
-The oldest connection carries the replication stream, and the newest one all other messages, so that a heartbeat or a
-vote never waits behind data. A node accepts any message on any connection, so the two sides need not agree on this.
-A peer that opens another connection later has lost the earlier ones, so the new one supersedes them.
+The oldest connection carries the replication stream and its responses, and the newest one all other messages, so that a
+heartbeat or a vote never waits behind data. A node accepts any message on any connection, so the two sides need not
+agree on this. A peer that opens another connection later has lost the earlier ones, so the new one supersedes them.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ....framework.clients.dialing import connect_tls
 from ..interface import Server
 from .base import Receiver, is_on_replication_stream
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
-from .messages import Frame, Greeting, Message, Receipt
+from .messages import AppendEntriesResponse, Frame, Greeting, InstallSnapshotResponse, Message, Receipt
 
 _log = logging.getLogger(__name__)
 
@@ -71,6 +71,12 @@ def _enable_tcp_keepalive(transport: asyncio.BaseTransport) -> None:
         connection.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, _TCP_KEEPALIVE_IDLE_SECONDS)
         connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPINTVL, _TCP_KEEPALIVE_INTERVAL_SECONDS)
+
+
+def _responds_to_replication_stream(message: Message) -> bool:
+    if isinstance(message, AppendEntriesResponse):
+        return message.sent_at >= 0  # it is negative for a bare heartbeat
+    return isinstance(message, InstallSnapshotResponse)
 
 
 class PeerConnection(asyncio.Protocol):
@@ -149,6 +155,8 @@ class PeerConnection(asyncio.Protocol):
                 raise MalformedMessage("invalid address in the greeting")
             self.greeting = frame
         elif frame is not None:
+            if is_on_replication_stream(frame):
+                self._owner.incoming_streams[self.peer] = self
             self._owner.receiver.on_message(self.peer, frame)
 
     def connection_lost(self, error: Exception | None) -> None:
@@ -206,6 +214,8 @@ class TlsTransport:
         self._listen = listen
         self._listener: asyncio.Server | None = None
         self._connections: dict[str, list[PeerConnection]] = {}
+        self.incoming_streams: dict[str, PeerConnection] = {}
+        """The connection that each peer has last used for its replication stream."""
         self._dialing: dict[str, tuple[str, asyncio.Task[None]]] = {}
         self._peers: Sequence[Server] = ()
         self.started = False  # and not closed yet
@@ -250,8 +260,14 @@ class TlsTransport:
     def send(self, peer: str, message: Message) -> None:
         """Send a message to ``peer``, or drop it if there is no connection."""
         connections = self._connections.get(peer)
-        if connections:
-            connections[0 if is_on_replication_stream(message) else -1].send(encode(message))
+        if not connections:
+            return
+        connection = connections[0 if is_on_replication_stream(message) else -1]
+        if _responds_to_replication_stream(message):
+            # Under packet loss, one delayed connection then does not hold up the responses for both. The response also
+            # repeats TCP's acknowledgement, without which the leader would back off although its data has arrived.
+            connection = self.incoming_streams.get(peer, connection)
+        connection.send(encode(message))
 
     def can_send(self, peer: str) -> bool:
         """Return whether ``peer`` is connected and its send buffer is below the limit."""
@@ -308,6 +324,7 @@ class TlsTransport:
         if connection not in connections:  # this was already called
             return
         del self._connections[connection.peer]
+        self.incoming_streams.pop(connection.peer, None)
         for other in connections:
             if other is not connection:
                 other.close()

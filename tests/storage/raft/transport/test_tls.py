@@ -16,7 +16,7 @@ import pytest
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
-from caveau.storage.raft.transport.messages import AppendEntries, Greeting, Message, TimeoutNow
+from caveau.storage.raft.transport.messages import AppendEntries, AppendEntriesResponse, Greeting, Message, TimeoutNow
 from caveau.storage.raft.transport.tls import ALPN, TlsTransport, node_id_of
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.silent_peers import host_with_silent_first_address
@@ -107,6 +107,21 @@ async def test_a_blocked_replication_stream_holds_up_no_other_message(ca: Certif
     await eventually(lambda: node.receiver.messages == [("b", heartbeat), ("b", MESSAGE)])
     stream.close()  # the sender must learn that its request may be lost
     await eventually(lambda: other.receiver.changes == [True, False, True])
+    await other.transport.close()
+
+
+@pytest.mark.parametrize("blocked", [0, 1], ids=["replication stream", "heartbeats"])
+async def test_a_blocked_connection_holds_up_only_its_own_responses(ca, node: Node, blocked: int) -> None:
+    other = await start(ca, "b")
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: len(node.transport._connections.get("b", ())) == 2)
+    other.transport.send("a", AppendEntries(1, 1, 0, [], 0, 0, 1.0, 0.5, 0.8))
+    await eventually(lambda: node.receiver.messages)
+    other.transport._connections["a"][blocked]._transport.pause_reading()
+    responses = [AppendEntriesResponse(1, True, 1, False, 0, sent_at) for sent_at in (1.0, -1.0)]
+    for response in responses:
+        node.transport.send("b", response)
+    await eventually(lambda: other.receiver.messages == [("a", responses[1 - blocked])])
     await other.transport.close()
 
 
