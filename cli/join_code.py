@@ -45,7 +45,9 @@ def decode_join_code(text: str) -> JoinCode:
         raw = urlsafe_b64decode(code.removeprefix(_PREFIX) + "==")
         payload, checksum = raw[:-4], raw[-4:]
         if zlib.crc32(payload).to_bytes(4) == checksum:
-            fields = json.loads(payload)
+            name, address, namespace, ca_mount, fingerprint, token = fields = json.loads(payload)
             if all(isinstance(value, str) and value.isprintable() for value in fields):
-                return JoinCode._make([*fields, payload[len(payload.rstrip()) :]])
+                return JoinCode(
+                    name, address, namespace, ca_mount, fingerprint, token, payload[len(payload.rstrip()) :]
+                )
     raise CommandError("The join code is incomplete or damaged. Copy all of it, and try again.", 1)

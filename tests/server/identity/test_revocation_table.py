@@ -5,7 +5,10 @@ from __future__ import annotations
 from functools import cache, partial
 from pathlib import Path
 
+import asyncpg
 import pytest
+from caveau.tests.engines.database.conftest import PLUGIN
+from caveau.tests.engines.database.servers.test_postgresql_revocation import CLOSED
 from caveau.tests.server.identity import test_credentials
 from caveau.tests.server.identity.test_credentials import ENTITY, User, works
 from caveau.tests.server.identity.test_machines import redeem, session
@@ -14,6 +17,7 @@ from caveau.tests.server.seal.test_migration import static_seal
 
 pytestmark = pytest.mark.heavy
 server = test_credentials.server
+SESSIONS = "Open database sessions"
 
 
 @cache
@@ -26,6 +30,8 @@ def read_table():
 
 
 class Holder(User):
+    lease_prefix = "ssh"
+
     async def certificate(self):
         await self.admin("sys/mounts/pki", type="pki")
         await self.admin("pki/root/generate/internal", common_name="CA", key_type="ec")
@@ -95,7 +101,7 @@ COLUMNS = {  # how to make each thing, and the words that report it
 }
 ROWS = {
     "token revoke": lambda h: request(h, "auth/token/revoke", token=h.session),
-    "lease revoke": partial(request, path="sys/leases/revoke-prefix/ssh"),
+    "lease revoke": lambda h: request(h, f"sys/leases/revoke-prefix/{h.lease_prefix}"),
     "auth disable": lambda h: h.server.call("delete", "sys/auth/userpass"),
     "user revoke-sessions -all": lambda h: request(h, f"{ENTITY}{h.id}/sessions/revoke", all=True),
     "user reset-password": lambda h: request(h, f"{ENTITY}{h.id}/reset-password", mount="userpass"),
@@ -111,9 +117,14 @@ ROWS = {
 }
 
 
+async def add_holder(server, row):
+    return await (Machine if row.startswith("machine") else Holder)(server, "bob").add()
+
+
 @pytest.mark.parametrize("row", read_table())
 async def test_a_revocation_leaves_what_the_table_says(server, row):
-    expected, holder = read_table()[row], await (Machine if row.startswith("machine") else Holder)(server, "bob").add()
+    holder = await add_holder(server, row)
+    expected = {column: cell for column, cell in read_table()[row].items() if column != SESSIONS}
     uses = {column: await COLUMNS[column][0](holder) for column in expected}
     response = await ROWS[row](holder)
     await server.reap()
@@ -122,3 +133,24 @@ async def test_a_revocation_leaves_what_the_table_says(server, row):
         (is_valid,) = {await works(use) for use in uses[column]}
         actual[column] = "ends" if not is_valid else "is reported" if COLUMNS[column][1] in report else "stays"
     assert actual == expected
+
+
+@pytest.mark.parametrize("row", read_table())
+async def test_a_database_session_ends_if_the_table_says_so(server, postgresql, row):
+    holder, create = await add_holder(server, row), """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'"""
+    holder.lease_prefix = "db"
+    await holder.admin("sys/mounts/db", type="database")
+    await holder.admin("db/config/pg", plugin_name=PLUGIN, connection_url=postgresql.url("postgres"), allowed_roles="*")
+    await holder.admin("db/roles/app", db_name="pg", creation_statements=create)
+    user = (await server.call("read", "db/creds/app", token=holder.session)).data
+    connection = await asyncpg.connect(postgresql.url("postgres", user["username"], user["password"]))
+    response = await ROWS[row](holder)
+    await server.reap()
+    try:
+        await connection.execute("SELECT 1")
+        actual = "is reported" if "open sessions" in str(response.data) else "stays"
+    except CLOSED:
+        actual = "ends"
+    connection.terminate()
+    await holder.admin("sys/leases/revoke-prefix/db")  # Other tests share the database.
+    assert actual == read_table()[row][SESSIONS]
