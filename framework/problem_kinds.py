@@ -141,6 +141,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Make their URL reachable. The next login fetches them again.",
         ends_with_role=True,
     ),
+    "reviewer_token": ProblemKind(
+        "The reviewer token for Kubernetes logins expires",
+        "Write the configuration again, with the token from a Secret of the type kubernetes.io/service-account-token.",
+        ends_with_role=True,
+    ),
     "rotation_missed": ProblemKind(
         "A rotation was skipped", "Rotate the credential manually, or wait for the next window.", ends_with_role=True
     ),

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import field
 from functools import partial
 from typing import Annotated, Any
 
-from ...framework import Field, Params, Request, Response, update
+from ...framework import Context, Field, Params, Request, Response, update
 from ...framework.clients.kubernetes_api import ApiServer, Cluster
 from ...framework.clients.probe import probe
-from ...framework.errors import InvalidRequest
+from ...framework.clock import rfc3339
+from ...framework.errors import InvalidRequest, StorageDamaged
 from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
-from ...framework.messages import Trial
+from ...framework.messages import Advice, Trial
 from ...framework.records import record_class
 from ...framework.settings import Settings
+from ...framework.storage import View
 from ...framework.tls.trust import certificates_in, public_keys
 from ...framework.toolkit.stored_config import KEY, ReadableConfig
+from .reviewer_expiry import ReviewerExpiry, validity
 
 REVIEWS_PATH = "/apis/authentication.k8s.io/v1/tokenreviews"
 REVIEW: dict[str, Any] = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview"}
@@ -71,6 +75,15 @@ class ConfigRoutes(ReadableConfig[Config]):
 
     record = Config
 
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self.reviewer_expiry = ReviewerExpiry(context)
+
+    async def setup(self, storage: View) -> None:
+        await super().setup(storage)
+        with suppress(StorageDamaged):  # The mount must start, so that the configuration can be written again.
+            self.reviewer_expiry.watch((await self.config(storage) or Config()).token_reviewer_jwt)
+
     @update("config")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the connection to the API server. Settings that are omitted are reset to their defaults."""
@@ -81,6 +94,9 @@ class ConfigRoutes(ReadableConfig[Config]):
             )
         req.storage.put(KEY, config.dump())
         warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []
+        self.reviewer_expiry.watch(config.token_reviewer_jwt)
+        if times := validity(config.token_reviewer_jwt):
+            warnings.append(Advice(f"token_reviewer_jwt expires at {rfc3339(times[1])}, and then no pod can log in"))
         if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):
             warnings.append("kubernetes_ca_cert contains no valid certificates, so HTTPS connections will fail")
         elif config.token_reviewer_jwt:

@@ -91,6 +91,7 @@ class Kubernetes(Roles):
         return p.role.lower()
 
     async def cleanup(self) -> None:
+        self.reviewer_expiry.stop()
         if self._reviewer is not None:
             await self._reviewer.close()
 

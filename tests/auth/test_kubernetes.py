@@ -7,13 +7,14 @@ import json
 import time
 
 import pytest
-from caveau.auth.kubernetes import roles
+from caveau.auth.kubernetes import reviewer_expiry, roles
 from caveau.framework.clients import kubernetes_api as api_server
 from caveau.framework.clients.http_client import HttpClient
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.host import pod
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import OTHER_RSA
+from caveau.tests.support.waiting import eventually
 
 from .kubernetes_api import REVIEWER, kubernetes_api, self_signed_context
 
@@ -85,6 +86,27 @@ async def test_the_reason_for_a_denial_is_only_logged(server, api, caplog, names
     with pytest.raises(PermissionDenied, match=r"^permission denied$"):
         await login(server, api.token(namespace, name, **more))
     assert reason in caplog.text
+
+
+async def test_a_reviewer_token_is_a_problem_before_it_expires(server, api, monkeypatch):
+    async def configure(token):
+        config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "token_reviewer_jwt": token}
+        await server.call("update", MOUNT + "config", config)
+
+    def notices():
+        return [problem.is_advance_notice for problem in server.core.problems.of_kind("reviewer_token").values()]
+
+    monkeypatch.setattr(reviewer_expiry, "_CHECK_INTERVAL_SECONDS", 0.01)
+    await configure(api.token("kube-system", "reviewer", seconds=365 * 86400))
+    await server.seal()
+    await server.unseal()
+    assert not notices()
+    server.clock.advance(340 * 86400)
+    await eventually(lambda: notices() == [True])
+    server.clock.advance(30 * 86400)
+    await eventually(lambda: notices() == [False])  # which stops the heartbeat
+    await configure("a token without an expiry")
+    assert not notices()
 
 
 async def test_malformed_tokens_are_denied(server, caplog):
