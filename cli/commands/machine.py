@@ -22,6 +22,7 @@ from .identity_output import (
     report_sections,
 )
 from .machine_join import JOIN, is_unprotected, sync_advice
+from .machine_manifests import SERVER_ADDRESS, print_manifests
 
 _PATH = "identity/machine"
 
@@ -29,6 +30,8 @@ _PATH = "identity/machine"
 def add(run: Invocation) -> int:
     name, paths = run.args[0], run.flags.get_strings("read")
     access = {"grants": dict.fromkeys(paths, "reader"), "policies": run.flags.get_strings("policy")}
+    if account := run.flags.get_string("service-account"):
+        return _add_service_account(run, access | {"name": name, "service_account": account})
     with run.on_error(f"Error adding {name}"):
         body = _code_fields(run) | access | {"name": name}
         try:
@@ -37,13 +40,26 @@ def add(run: Invocation) -> int:
             if "no AppRole auth method" not in e.reason:
                 raise
             # A new mount serves requests only after its commit, so the server cannot do this in the same request.
-            run.client.write(f"sys/auth/{body['mount']}", {"type": "approle"})
+            run.client.write(f"sys/auth/{body['mount'] or 'approle'}", {"type": "approle"})
             response = run.client.write(_PATH, body)
     code = extract_data(run, response)
     if not any(access.values()):
         terminal.warn(f"It cannot read anything yet. Run: caveau grant add -user=machine-{code['name']} PATH")
     secrets = _example_secrets(run, code["entity_id"], paths) if run.is_table else []
     return run.print_once(lambda: _print_code(run, code, f"Added the machine {code['name']}.", secrets))
+
+
+def _add_service_account(run: Invocation, body: dict[str, Any]) -> int:
+    # With this mount, an older server fails instead of ignoring service_account and adding a host.
+    mount = {"mount": run.flags.get_string("mount") or "kubernetes"}
+    with run.on_error(f"Error adding {body['name']}"):
+        machine = extract_data(run, run.client.write(_PATH, body | mount))
+    _example_secrets(run, machine["entity_id"], [path for path in body["grants"] if not path.endswith("/")])
+    return print_manifests(run, _machine_path(run), mount)
+
+
+def manifests(run: Invocation) -> int:
+    return print_manifests(run, _machine_path(run), _mount_field(run))
 
 
 def new_code(run: Invocation) -> int:
@@ -77,7 +93,8 @@ def show(run: Invocation) -> int:
         ("Name", machine["name"]),
         ("Access", _access(machine)),
         ("Last login", _last_login(machine)),
-        ("AppRole", f"auth/{machine['mount']}role/{machine['name']}"),
+        *([("Service account", account)] if (account := machine.get("service_account")) else []),
+        ("Role" if account else "AppRole", f"auth/{machine['mount']}role/{machine['name']}"),
         ("Entity", printable(machine["entity_name"]) or "n/a"),
         *([] if machine.get("notify", True) else [("Notifications", "off")]),
     ])  # fmt: skip
@@ -176,7 +193,9 @@ def _access(machine: dict[str, Any]) -> str:
     return f"{', '.join(map(printable, items)) or 'none'}{notes}"
 
 
-_MOUNT = Flag("mount", "string", "Path of the AppRole auth method. The default is approle.", default="approle")
+_MOUNT = Flag(
+    "mount", "string", "Path of the auth method. The default is approle, or kubernetes for a service account."
+)
 _CA = Flag("ca", "string", 'Which CAs the host accepts: "server" for the server\'s own, or "system" for public ones.')
 _TTL = Flag("ttl", "duration", "Time until the join code expires, at most 7 days. The default is 1 hour.")
 
@@ -193,7 +212,9 @@ MACHINE = Group(
             add,
             "Creates a machine, and prints the join code for its host. The AppRole auth method is enabled if\n"
             'necessary. To change its access later, use "caveau grant" with -user=machine-NAME.\n\n'
-            "    $ caveau machine add nas -read=secret/immich -read=secret/common/",
+            "    $ caveau machine add nas -read=secret/immich -read=secret/common/\n\n"
+            "For a Kubernetes service account, it prints manifests for the External Secrets Operator instead:\n\n"
+            "    $ caveau machine add web -service-account=shop/web -read=secret/web | kubectl apply -f -",
             summary="Add a machine",
             usage="[options] NAME",
             arity=ONE,
@@ -205,6 +226,8 @@ MACHINE = Group(
                 _MOUNT,
                 Flag("policy", "strings", "Name of a policy, for access to other secrets engines. May be repeated."),
                 Flag("read", "strings", "KV secret that it may read, or a folder with a final slash. May be repeated."),
+                SERVER_ADDRESS,
+                Flag("service-account", "string", "Kubernetes service account, as NAMESPACE/NAME, in place of a host."),
                 _TTL,
             ),
         ),
@@ -212,9 +235,22 @@ MACHINE = Group(
         Command(
             "list",
             list_,
-            "Lists all AppRoles with their access and last login.\n\n    $ caveau machine list",
+            "Lists all AppRoles and service accounts with their access and last login.\n\n    $ caveau machine list",
             summary="List machines",
             formats=True,
+        ),
+        Command(
+            "manifests",
+            manifests,
+            "Prints the manifests of a service account again, for example after a new grant. They contain the CA that\n"
+            "this command trusts.\n\n    $ caveau machine manifests web | kubectl apply -f -",
+            summary="Print the manifests of a service account",
+            usage="[options] NAME",
+            arity=ONE,
+            formats=True,
+            field=True,
+            mixes_flags=True,
+            flags=(_MOUNT, SERVER_ADDRESS),
         ),
         Command(
             "new-code",

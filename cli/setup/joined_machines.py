@@ -28,8 +28,11 @@ def warning(site: Site) -> str:
 
 def tasks(client: Client) -> list[str]:
     """Return what the operator has to do for the current machines. Raises ClientError."""
-    names = [machine["name"] for machine in client.request_data("GET", "identity/machine")["machines"]]
-    return [f"These machines must join again: {_format(names)}. {_REMEDY}"] if names else []
+    machines = client.request_data("GET", "identity/machine")["machines"]
+    hosts = _format(machine["name"] for machine in machines if not machine["service_account"])
+    accounts = _format(machine["name"] for machine in machines if machine["service_account"])
+    steps = [f"These machines must join again: {hosts}. {_REMEDY}"] if hosts else []
+    return steps + ([f'Apply the output of "caveau machine manifests NAME" again for: {accounts}.'] if accounts else [])
 
 
 def _format(names: Iterable[str]) -> str:

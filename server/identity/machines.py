@@ -1,15 +1,15 @@
 """``identity/machine``: a machine is an AppRole, the entity of its logins, and that entity's grants.
 
-Every AppRole is therefore a machine. Each change is a subrequest.
+Every AppRole is therefore a machine. A Kubernetes role for one service account can take the place of the AppRole.
+Each change is a subrequest.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import field, replace
-from typing import Annotated, Any, Final, NamedTuple
+from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, read, update
 from ...framework.accounts import JOIN_CODE_METADATA_KEY
@@ -18,7 +18,7 @@ from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.toolkit.intact_reads import IntactView
 from ...framework.toolkit.kv_backend import noop_handler
-from ...framework.wire import LOWER_NAME, SECONDS
+from ...framework.wire import SECONDS
 from ...storage.store import Store
 from ..access.requests.privileged import root_view, transactional
 from ..access.requests.quota_enforcement import forbid_revocation_quota
@@ -28,29 +28,23 @@ from ..access.requests.subrequests import Subrequests
 from ..access.requests.wrapping import Wrapping
 from ..access.tokens.tokens import TokenEntry, TokenStore
 from ..config.public_address import parse_url
-from ..mounts.mounts import Mount, Router
-from ..mounts.route_groups import RouteGroup
+from ..mounts.mounts import Mount
+from . import service_accounts
 from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .issued_join_codes import IssuedJoinCodes
-from .join_codes import ServerCa, encode_join_code
+from .join_codes import encode_join_code
+from .machine_lookup import Machine, MachineGroup, MachineParams
 from .machine_reports import MachineReport, MachineReports
 from .offboarding import readable_secrets
 from .records import Entity
 from .sessions import REVOKE_PATH, Scope, Sessions
-from .store import IdentityStore
 
 _NAME_PATTERN: Final = re.compile(r"\w(?:[\w.-]{0,62}\w)?", re.ASCII)
-_DEFAULT_MOUNT: Final = "approle"
 _ROLE_SETTINGS: Final = {"token_ttl": "1h", "token_max_ttl": "24h"}
 _MAX_CODE_TTL_SECONDS: Final = 7 * 86400
 _MAX_LISTED_MACHINES: Final = 500
 _MAX_EXAMINED_LOGINS: Final = 100  # secret IDs and tokens that are read to find a machine's last login
 _MAX_REVOKED_SECRET_IDS: Final = 1000
-
-
-class MachineParams(Params):
-    name: Annotated[str, Field("Name of the machine, which is the name of its AppRole.", LOWER_NAME)] = ""
-    mount: Annotated[str, Field("Path of the AppRole auth method.")] = _DEFAULT_MOUNT
 
 
 class CodeParams(MachineParams):
@@ -67,6 +61,7 @@ class CodeParams(MachineParams):
 class NewMachineParams(CodeParams):
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
     grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
+    service_account: Annotated[str, Field("Kubernetes service account, as NAMESPACE/NAME, in place of a host.")] = ""
 
 
 class NewCodeParams(CodeParams):
@@ -82,38 +77,14 @@ class TuneParams(MachineParams):
     clear_reports: Annotated[bool, Field("Delete the reports of its hosts. Those that still run report again.")] = False
 
 
-class _Machine(NamedTuple):
-    """``role`` is the response to a read of the AppRole. Other tools create no ``entity`` before the first login."""
-
-    mount: Mount
-    name: str
-    role: dict[str, Any]
-    role_id: str
-    entity: Entity | None
-
-    @property
-    def role_path(self) -> str:
-        return f"{self.mount.point}role/{self.name}"
-
-    @property
-    def alias_id(self) -> str:
-        """Raises NotFound if there is no entity."""
-        return existing(existing(self.entity).alias_on(self.mount.entry.accessor, self.role_id)).id
-
-
-class MachineRoutes(RouteGroup):
+class MachineRoutes(MachineGroup):
     store: Store
-    router: Router
     routing: Routing
     tokens: TokenStore
-    identity: IdentityStore
     sessions: Sessions
     revoker: CredentialRevoker
     wrapping: Wrapping
     machine_reports: MachineReports
-    public_url: Callable[[], str]
-    api_addr: Callable[[], str]
-    server_ca: Callable[[], Awaitable[ServerCa]]
 
     @update("machine")
     async def create_machine(self, req: CoreRequest, p: NewMachineParams) -> Response:
@@ -121,17 +92,20 @@ class MachineRoutes(RouteGroup):
 
         The caller must also be allowed to read and create each of these objects, and to generate a secret ID. If one
         step is denied, nothing changes. The status is 404 if the AppRole auth method is not enabled.
+
+        With service_account, this creates a role of the Kubernetes auth method instead, and no join code.
         """
         if not _NAME_PATTERN.fullmatch(p.name):
             raise InvalidRequest(
                 "name must have 1 to 64 letters, digits, dots or hyphens, and begin and end with a letter or digit"
             )
-        mount, subrequests = self._mount(p.mount), Subrequests(req)
+        mount, subrequests = self._mount(p.mount, "kubernetes" if p.service_account else "approle"), Subrequests(req)
+        remedy = f'run "caveau machine manifests {p.name}"' if p.service_account else "create a new join code for it"
         role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
         for path, problem in (
             (
                 role_path,
-                f"a machine named {p.name} already exists; create a new join code for it instead, or give it "
+                f"a machine named {p.name} already exists; {remedy} instead, or give it "
                 f"more access with: caveau grant add -user=machine-{p.name} PATH",
             ),
             (f"identity/entity/name/{entity_name}", f"an entity named {entity_name} already exists"),
@@ -140,8 +114,11 @@ class MachineRoutes(RouteGroup):
                 await subrequests.send("read", path)
                 raise InvalidRequest(problem)
 
-        await subrequests.send("update", role_path, _ROLE_SETTINGS)
+        binding = service_accounts.role_settings(p.service_account) if p.service_account else {}
+        await subrequests.send("update", role_path, _ROLE_SETTINGS | binding)
         machine = await self._find(req, mount, p.name)
+        if machine.entity is not None:  # Writing the alias would take it away from that entity.
+            raise InvalidRequest("this service account already has an entity; give that access with: caveau grant add")
         fields = {"name": entity_name, **({"policies": list(p.policies)} if p.policies else {})}
         entity_id = (await subrequests.send("update", "identity/entity", fields)).data["id"]
         alias = {"name": machine.role_id, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
@@ -150,7 +127,10 @@ class MachineRoutes(RouteGroup):
         if p.grants:
             path = f"sys/grants/entity/id/{entity_id}"
             warnings += (await subrequests.send("update", path, {"grants": p.grants}, transactional)).warnings
-        return Response(await self._issue_code(req, machine, p) | {"entity_id": entity_id}, warnings=warnings)
+        data = {"entity_id": entity_id, "mount": mount.entry.path, "name": machine.name}
+        return Response(
+            data if p.service_account else await self._issue_code(req, machine, p) | data, warnings=warnings
+        )
 
     @read("machine", node="active")
     async def list_machines(self, req: CoreRequest, p: ListParams) -> Response:
@@ -164,7 +144,7 @@ class MachineRoutes(RouteGroup):
                 if len(machines) == _MAX_LISTED_MACHINES:
                     warnings[f"Only the first {_MAX_LISTED_MACHINES} machines are listed."] = None
                     break
-                with suppress(NotFound):  # it was removed in the meantime
+                with suppress(NotFound):  # It was removed in the meantime, or is another kind of Kubernetes role.
                     machines.append(await self._describe(req, await self._find(req, mount, name)))
                 await yielder.maybe_yield()
         if p.secret:  # Only the reports that the caller may see count.
@@ -186,7 +166,7 @@ class MachineRoutes(RouteGroup):
         or failing, or unknown if a secret has no versions or the caller may not read it. last_seen is null until the
         host has reported to the current active node.
         """
-        return await self._describe(req, await self._find(req, self._mount(p.mount), p.name))
+        return await self._describe(req, await self._named(req, p))
 
     @update("machine/{name}/tune")
     async def tune_machine(self, req: CoreRequest, p: TuneParams) -> None:
@@ -194,10 +174,10 @@ class MachineRoutes(RouteGroup):
 
         The caller must also be allowed to read and update its AppRole.
         """
-        machine = await self._find(req, self._mount(p.mount), p.name)
+        machine = await self._named(req, p)
         await Subrequests(req).send("update", machine.role_path, handler=noop_handler)
-        if machine.entity is None:
-            raise InvalidRequest("this machine has no reports, because it has never logged in")
+        if machine.entity is None or machine.service_account:
+            raise InvalidRequest("this machine has no reports, because it has never logged in with an AppRole")
         view, stored = self.identity.view(req), self.machine_reports.stored
         report = await stored.get(IntactView(view), machine.alias_id) or MachineReport(machine.name)
         notify = p.notify if "notify" in p.given else report.notify
@@ -213,7 +193,9 @@ class MachineRoutes(RouteGroup):
         requires the role's secret-id-accessor/destroy, and auth/token/revoke-accessor. The response then
         also lists the disabled webhooks, and the secrets that the machine could read.
         """
-        machine, warnings = await self._find(req, self._mount(p.mount), p.name), list[str]()
+        machine, warnings = await self._named(req, p), list[str]()
+        if machine.service_account:
+            raise InvalidRequest("a service account needs no join code; to end its access, remove the machine")
         revoked = Response({})
         if p.revoke:
             await _destroy_secret_ids(req, machine)
@@ -234,7 +216,7 @@ class MachineRoutes(RouteGroup):
         read and delete the role, and to delete its alias. An entity that has other aliases is kept, and loses only its
         sessions from this auth method.
         """
-        machine, subrequests = await self._find(req, self._mount(p.mount), p.name), Subrequests(req)
+        machine, subrequests = await self._named(req, p), Subrequests(req)
         entity = machine.entity
         is_shared = entity is not None and len(entity.aliases) > 1
         await subrequests.send("delete", machine.role_path)
@@ -255,34 +237,12 @@ class MachineRoutes(RouteGroup):
             report[name] = sorted({*report[name], *response.data[name]})
         return Response(report, warnings=[*dict.fromkeys([*response.warnings, *offboarded.warnings])])
 
-    def _mounts(self) -> list[Mount]:
-        """An external plugin can have the same type, but its requests cannot be part of a transaction."""
-        return [mount for mount in self.router if mount.entry.type == "approle" and not mount.entry.registered]
-
-    def _mount(self, path: str) -> Mount:
-        point = f"auth/{path.strip('/') or _DEFAULT_MOUNT}/"
-        for mount in self._mounts():
-            if mount.point == point:
-                return mount
-        raise NotFound(f"no AppRole auth method is enabled at {point[:128]}")
-
-    async def _find(self, req: CoreRequest, mount: Mount, name: str) -> _Machine:
-        """Raises NotFound, and PermissionDenied unless the caller may read the role. The caller may still not be
-        allowed to see the role ID or the entity."""
-        try:
-            role = (await Subrequests(req).send("read", f"{mount.point}role/{name}")).data
-        except NotFound:
-            raise NotFound(f"no machine named {name[:128]} exists at {mount.point}") from None
-        role_id = (await mount.call_engine(root_view(req), "read", f"role/{name}/role-id")).data["role_id"]
-        entity = await self.identity.entities.by_alias(root_view(req), mount.entry.accessor, role_id, mount.entry)
-        return _Machine(mount, name, role, role_id, entity)
-
-    async def _describe(self, req: CoreRequest, machine: _Machine) -> dict[str, Any]:
+    async def _describe(self, req: CoreRequest, machine: Machine) -> dict[str, Any]:
         subrequests, policies = Subrequests(req), set(machine.role["token_policies"] or ())
         data: dict[str, Any] = {
             "disabled": False, "entity_id": "", "entity_name": "", "grants": {}, "groups": [], "incomplete": False,
             "last_login": await self._last_login(req, machine), "mount": machine.mount.entry.path, "name": machine.name,
-            "hosts": [], "notify": True, "status": "",
+            "hosts": [], "notify": True, "service_account": machine.service_account, "status": "",
         }  # fmt: skip
         if (entity := machine.entity) is not None:
             try:
@@ -297,7 +257,7 @@ class MachineRoutes(RouteGroup):
                 data["incomplete"] = True
         return data | {"policies": sorted(policies - {"default"})}
 
-    async def _last_login(self, req: CoreRequest, machine: _Machine) -> str | None:
+    async def _last_login(self, req: CoreRequest, machine: Machine) -> str | None:
         """Return the latest login that the caller could also find by looking up secret IDs and tokens."""
         subrequests, mount, times = Subrequests(req), machine.mount, list[str]()
         lookup = f"role/{machine.name}/secret-id-accessor/lookup"
@@ -311,7 +271,7 @@ class MachineRoutes(RouteGroup):
             times += [rfc3339(token.creation_time) for token in tokens if token.path == f"{mount.point}login"]
         return max(times, default=None)
 
-    async def _revoke(self, req: CoreRequest, machine: _Machine, *, includes_current: bool) -> Response:
+    async def _revoke(self, req: CoreRequest, machine: Machine, *, includes_current: bool) -> Response:
         """Revoke what the logins with the machine's role have obtained, and report what they could read.
 
         Each role ID has its own entity. ``includes_current`` adds the current one to those of the earlier role IDs.
@@ -338,17 +298,18 @@ class MachineRoutes(RouteGroup):
         }
         return Response(report, warnings=[*dict.fromkeys(warnings)])
 
-    async def _former_entities(self, machine: _Machine) -> list[Entity]:
+    async def _former_entities(self, machine: Machine) -> list[Entity]:
         """Return the entities of the role's earlier role IDs. Only a login sets the metadata of an alias."""
         accessor, current_id = machine.mount.entry.accessor, machine.entity.id if machine.entity else ""
         return [
             entity
             async for entity in self.identity.entities.on_mount(IntactView(self.store), accessor)
             if entity.id != current_id
+            and not machine.service_account  # whose annotations can set any metadata
             and any((a.mount_accessor, a.metadata.get("role_name")) == (accessor, machine.name) for a in entity.aliases)
         ]
 
-    async def _issue_code(self, req: CoreRequest, machine: _Machine, p: CodeParams) -> dict[str, Any]:
+    async def _issue_code(self, req: CoreRequest, machine: Machine, p: CodeParams) -> dict[str, Any]:
         """Generate and wrap a secret ID, and return the response data with its join code."""
         if not 0 < p.ttl <= _MAX_CODE_TTL_SECONDS:
             raise InvalidRequest("ttl must be between 1 second and 7 days")
@@ -385,11 +346,11 @@ async def _visible_role_names(req: CoreRequest, mount: Mount, warnings: dict[str
         names = None
     visible = [name for name in names or () if subrequests.may("read", f"role/{name}")]
     if names is None or len(visible) < len(names):
-        warnings["The list may be incomplete, because you do not have permission to read all AppRoles."] = None
+        warnings["The list may be incomplete, because you do not have permission to read all roles."] = None
     return visible
 
 
-async def _unknown_token_warnings(req: CoreRequest, machine: _Machine, former: list[Entity]) -> list[str]:
+async def _unknown_token_warnings(req: CoreRequest, machine: Machine, former: list[Entity]) -> list[str]:
     """Warn about tokens that no alias connects with the role, for example because the alias was deleted.
 
     Those of the entity machine-NAME are not revoked, because only the name suggests that it was this machine's.
@@ -411,7 +372,7 @@ async def _unknown_token_warnings(req: CoreRequest, machine: _Machine, former: l
     ]
 
 
-async def _secret_id_accessors(req: CoreRequest, machine: _Machine, limit: int) -> list[str]:
+async def _secret_id_accessors(req: CoreRequest, machine: Machine, limit: int) -> list[str]:
     """This is no subrequest, because a policy's filter must not hide a secret ID from its revocation."""
     path = f"role/{machine.name}/secret-id"
     try:
@@ -420,7 +381,7 @@ async def _secret_id_accessors(req: CoreRequest, machine: _Machine, limit: int) 
         return []
 
 
-async def _destroy_secret_ids(req: CoreRequest, machine: _Machine) -> None:
+async def _destroy_secret_ids(req: CoreRequest, machine: Machine) -> None:
     accessors = await _secret_id_accessors(req, machine, _MAX_REVOKED_SECRET_IDS + 1)
     if len(accessors) > _MAX_REVOKED_SECRET_IDS:
         raise InvalidRequest(

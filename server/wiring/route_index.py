@@ -77,6 +77,7 @@ IDENTITY = (
     GroupEntry("identity.groups", "GroupRoutes", ("group/", "lookup/group/"), in_kernel=True),
     GroupEntry("identity.invitations", "InvitationRoutes", ("entity/id/", "invitation/"), in_kernel=True),
     GroupEntry("identity.lost_phone", "LostPhoneRoutes", ("entity/id/",), in_kernel=True),
+    GroupEntry("identity.machine_manifests", "ManifestRoutes", ("machine/",), in_kernel=True),
     GroupEntry("identity.machine_report_routes", "MachineReportRoutes", ("machine-report/",), in_kernel=True),
     GroupEntry("identity.machines", "MachineRoutes", ("machine/",), in_kernel=True),
     GroupEntry("identity.merge", "MergeRoutes", ("entity/merge/",), in_kernel=True),

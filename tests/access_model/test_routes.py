@@ -44,7 +44,7 @@ EXERCISED = (
 EXEMPT = {
     "Changes nothing.": (
         r"update auth/token/lookup.*",
-        r"update identity/(lookup/.*|invitation/lookup)",
+        r"update identity/(lookup/.*|invitation/lookup|machine/{name}/manifests)",
         r"update identity/oidc/(introspect|provider/{name}/(userinfo|.*/check))",
     ),
     "Is another spelling of a route that the model exercises.": (

@@ -88,6 +88,9 @@ machine show nas => machine-nas
 machine tune nas -notify=false => Tuned
 machine new-code nas -revoke => caveau1_
 machine remove nas => Removed nas
+auth enable -path=pods kubernetes => Enabled
+machine add web -mount=pods -service-account=shop/web -read=shop/db => SecretStore
+machine manifests web -mount=pods => ExternalSecret
 secrets enable transit => Success
 transit import transit/keys/key {aes_key} => Success
 transit import-version transit/keys/key {aes_key} => Success

@@ -189,6 +189,23 @@ def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, 
     assert "behind" in page.text
 
 
+def test_the_guide_and_the_cli_give_a_service_account_the_same_manifests(page, client, page_server, shell, tmp_path):
+    client.sys.enable_auth_method("kubernetes")
+    store_secret(client, "shop/db", password="hunter2")
+    choose_folder(page, "shop")
+    page.fill("Name", "web")
+    page.choose("A Kubernetes service account")
+    page.fill("Service account", "shop/web")
+    page.click("Add machine")
+    page.fill("Server address", "https://caveau.example")
+    page.click("Show manifests")
+    owner = shell | {"VAULT_ADDR": page_server.address, "VAULT_TOKEN": page_server.token}
+    printed = run("caveau machine manifests web -server-address=https://caveau.example 2>notes", tmp_path, owner)
+    assert "name: shop-db" in printed
+    assert copy(page, "Manifests").strip() == printed.strip()
+    assert "Removed web" in run("caveau machine remove web", tmp_path, owner)
+
+
 def test_an_existing_approle_is_listed_and_not_overwritten(page, accessible, client):
     if "approle/" not in client.sys.list_auth_methods():
         client.sys.enable_auth_method("approle")

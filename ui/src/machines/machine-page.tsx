@@ -30,6 +30,7 @@ import {
   MACHINES_ROUTE,
   setNotifications,
 } from "./machines-api";
+import { ManifestsForm } from "./manifests";
 import { RemoveMachineButton } from "./remove-machine";
 
 /** Shows a machine's access and commands. `path` is its auth method and its name, such as approle/nas. */
@@ -50,7 +51,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
           <>
             <PageTitle text={verbatim(machine.name)}>
               {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
-              {may(codePath, "update") ? (
+              {may(codePath, "update") && !machine.service_account ? (
                 <DialogButton label="New join code" icon={KeyRound}>
                   {(close) => <NewCodeForm machine={machine} onClose={close} />}
                 </DialogButton>
@@ -59,7 +60,11 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
             <DescriptionList
               items={[
                 ["Last login", machine.last_login ? <RelativeTime time={machine.last_login} /> : "None recorded"],
-                ["AppRole", <code>{`auth/${machine.mount}role/${machine.name}`}</code>],
+                ["Service account", machine.service_account ? verbatim(machine.service_account) : null],
+                [
+                  machine.service_account ? "Role" : "AppRole",
+                  <code>{`auth/${machine.mount}role/${machine.name}`}</code>,
+                ],
                 ["Policies", machine.policies.length ? verbatim(machine.policies.join(", ")) : null],
                 ["Groups", machine.groups.length ? verbatim(machine.groups.join(", ")) : null],
               ]}
@@ -89,9 +94,15 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
                 onChanged={query.reload}
               />
             ) : null}
-            <Card title="Add a project">
-              <SyncCommands grants={machine.grants} />
-            </Card>
+            {machine.service_account ? (
+              <Card title="Connect the service account">
+                <ManifestsForm machine={machine} />
+              </Card>
+            ) : (
+              <Card title="Add a project">
+                <SyncCommands grants={machine.grants} />
+              </Card>
+            )}
             <div class="buttons">
               {machine.entity_id ? (
                 <a class="button" href={routeHref("entity", machine.entity_id)}>

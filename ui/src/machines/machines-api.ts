@@ -41,6 +41,8 @@ export interface Machine extends MachineName {
   /** Whether the user may not see all of its access. */
   incomplete: boolean;
   last_login: string | null;
+  /** NAMESPACE/NAME in Kubernetes, or empty for a host. */
+  service_account: string;
   hosts: Host[];
   notify: boolean;
   /** Empty if no host has reported. */
@@ -97,6 +99,16 @@ export async function addMachine(
     return post<JoinCode>(MACHINES_PATH, body);
   });
 }
+
+export const addServiceAccount = (name: string, account: string, grants: GrantsByPath): Promise<MachineName> =>
+  post<MachineName>(MACHINES_PATH, { name, mount: "kubernetes", service_account: account, grants });
+
+export const fetchManifests = (
+  { mount, name }: MachineName,
+  address: string,
+  ca: string,
+): Promise<ApiResponse<{ manifests: string }>> =>
+  apiRequest("POST", `${machinePath(name)}/manifests`, { mount, address, ca_cert: ca });
 
 export type NewCodeResponse = ApiResponse<JoinCode & Partial<OffboardReport>>;
 

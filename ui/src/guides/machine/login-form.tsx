@@ -5,17 +5,18 @@ import { Field } from "../../components/field";
 import { Form } from "../../components/form";
 import { Select } from "../../components/select";
 import { describeLevel, type GrantsByPath } from "../../identity/grants-api";
-import { addMachine, type JoinCode } from "../../machines/machines-api";
+import { addMachine, addServiceAccount, type JoinCode, type MachineName } from "../../machines/machines-api";
 import { usePublicOrigin } from "../../origin";
 import { NAME_FIELD, useChanges } from "../changes";
 import { useIssuerCa } from "./issuer-ca";
 import { type CiBinding, type CiPlatform, createCiRole } from "./machine-api";
 
-/** The role that was created: a machine with its join code, or the JWT role of a CI job. */
-export type MachineRole = { name: string } & ({ code: JoinCode } | { ci: CiBinding });
+/** The role that was created: a machine with its join code, a service account, or the JWT role of a CI job. */
+export type MachineRole = { name: string } & ({ code: JoinCode } | { account: MachineName } | { ci: CiBinding });
 
 const CLIENTS = [
   ["approle", "A machine or container"],
+  ["kubernetes", "A Kubernetes service account"],
   ["github", "GitHub Actions"],
   ["gitlab", "GitLab CI"],
 ] as const;
@@ -45,6 +46,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
   const address = usePublicOrigin();
   const [name, setName] = useState("");
   const [client, setClient] = useState<(typeof CLIENTS)[number][0]>("approle");
+  const [account, setAccount] = useState("");
   const [repository, setRepository] = useState("");
   const [branch, setBranch] = useState("main");
   const [issuers, setIssuers] = useState({ github: PLATFORMS.github.issuer, gitlab: PLATFORMS.gitlab.issuer });
@@ -55,6 +57,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
     if (client === "approle") {
       return onCreated({ name, code: await addMachine(name, { grants }) });
     }
+    if (client === "kubernetes") return onCreated({ name, account: await addServiceAccount(name, account, grants) });
     // The browser cannot report an invalid field in a collapsed section, so these two are checked here. GitLab would
     // expand a variable in the audience.
     if (!/^[\w.:/@%[\]-]+$/.test(audience))
@@ -74,7 +77,7 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
   return (
     <Form
       action={create}
-      submitLabel={client === "approle" ? "Add machine" : "Create role"}
+      submitLabel={client in PLATFORMS ? "Create role" : "Add machine"}
       onCancel={onBack}
       cancelLabel="Back"
     >
@@ -92,7 +95,15 @@ export function LoginForm({ grants, onBack, onCreated }: Props): JSX.Element {
         options={CLIENTS}
         onValueChange={(value) => setClient(value as typeof client)}
       />
-      {client === "approle" ? null : (
+      {client === "approle" ? null : client === "kubernetes" ? (
+        <Field
+          label="Service account"
+          required
+          value={account}
+          onValueChange={setAccount}
+          hint="Enter NAMESPACE/NAME. The Kubernetes auth method must already be configured."
+        />
+      ) : (
         <>
           <Field
             label="Repository"

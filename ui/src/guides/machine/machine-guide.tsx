@@ -9,6 +9,7 @@ import { useQuery } from "../../components/use-query";
 import type { GrantsByPath } from "../../identity/grants-api";
 import { JoinCommands, SyncCommands } from "../../machines/commands";
 import { machineHref } from "../../machines/machines-api";
+import { ManifestsForm } from "../../machines/manifests";
 import { listKvMounts, toKvMount } from "../../secrets/kv";
 import { verbatim } from "../../translation";
 import { DoneButton } from "../done-button";
@@ -48,6 +49,11 @@ export function MachineGuide(): JSX.Element {
                 <JoinCommands code={role.code} />
                 <SyncCommands grants={grants} />
                 <DoneButton href={machineHref(role.code)} />
+              </Card>
+            ) : "account" in role ? (
+              <Card title="Connect the service account">
+                <ManifestsForm machine={role.account} />
+                <DoneButton href={machineHref(role.account)} />
               </Card>
             ) : (
               <Card title="Connect the CI job">

@@ -1,0 +1,43 @@
+"""Prints the manifests with which the External Secrets Operator reads the secrets of a service account."""
+
+from __future__ import annotations
+
+import os
+
+from .. import terminal
+from ..files import read_text
+from ..flags import Flag
+from ..invocation import Invocation
+from .identity_output import extract_data, is_local, link_base, printable
+
+_ADDRESS_VARIABLE = "CAVEAU_SERVICE_ADDR"  # The Helm chart sets it in the server's pod.
+SERVER_ADDRESS = Flag(
+    "server-address",
+    "string",
+    f"URL at which the cluster reaches the server. The default is ${_ADDRESS_VARIABLE}, or else the public address.",
+)
+
+
+def print_manifests(run: Invocation, machine_path: str, mount: dict[str, str]) -> int:
+    """Only the manifests go to standard output, so that it can be piped to kubectl."""
+    settings, name = run.client.settings, run.args[0]
+    chosen = run.flags.get_string("server-address") or os.environ.get(_ADDRESS_VARIABLE)
+    address, ca_pem = chosen or link_base(run), ""
+    if chosen or address == settings.address.text + settings.address.prefix:  # A proxy may have another CA.
+        ca_pem = read_text(settings.tls.ca_cert) if settings.tls.ca_cert else settings.tls.ca_cert_pem
+    with run.on_error(f'Error creating the manifests (to try again, run "caveau machine manifests {name}")'):
+        body = mount | {"address": address, "ca_cert": ca_pem}
+        data = extract_data(run, run.client.write(f"{machine_path}/manifests", body))
+    if field := run.flags.get_string("field"):
+        return run.print_field(data.get(field), field, "response")
+    if not run.is_table:
+        return run.print_data(data)
+    if is_local(address):
+        terminal.warn(f"Pods cannot reach {address}. Run: caveau machine manifests {name} -server-address=URL")
+    for path, secret in data["secrets"].items():
+        terminal.warn(f"{printable(path)} becomes the Secret {secret}.")
+    terminal.warn(
+        f"The service account {data['service_account']} must exist. To print these manifests again, run: "
+        f"caveau machine manifests {name}"
+    )
+    return run.echo(data["manifests"].rstrip("\n"))

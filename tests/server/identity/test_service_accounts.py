@@ -1,0 +1,103 @@
+"""A Kubernetes service account as a machine, and its manifests."""
+
+from __future__ import annotations
+
+import time
+from base64 import b64decode
+
+import pytest
+import yaml
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.tests.auth.kubernetes_api import kubernetes_api
+from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.test_machines import token_without
+
+WEB = "identity/machine/web"
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with kubernetes_api() as api:
+        yield api
+
+
+@pytest.fixture
+async def server():
+    server = await Server(api_addr="https://caveau.example:8200").start(("kv", "kv-v2"))
+    await server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
+    for name in ("shop/db", "bank"):
+        await server.call("update", f"kv-v2/data/{name}", {"data": {"password": name}})
+    yield server
+    await server.core.stop()
+
+
+async def add(server, *paths, name="web", account="shop/web"):
+    body = {"name": name, "service_account": account, "grants": dict.fromkeys(paths, "reader")}
+    return await server.call("update", "identity/machine", body)
+
+
+async def test_the_manifests_read_the_secret_until_the_machine_is_removed(server, cluster):
+    server.clock.advance(time.time() - server.clock.time())
+    reviewer = cluster.token("kube-system", "reviewer")
+    config = {"kubernetes_host": cluster.address, "kubernetes_ca_cert": cluster.ca, "token_reviewer_jwt": reviewer}
+    await server.call("update", "auth/kubernetes/config", config)
+    await add(server, "kv-v2/shop/")
+    response = await server.call("update", f"{WEB}/manifests", {"ca_cert": f"a private key\n{cluster.ca}"})
+    store, secret = yaml.safe_load_all(response.data["manifests"])
+    vault = store["spec"]["provider"]["vault"]
+    auth = vault["auth"]["kubernetes"]
+    assert b64decode(vault["caBundle"]).decode() == cluster.ca
+    assert secret["spec"]["secretStoreRef"]["name"] == store["metadata"]["name"]
+
+    async def log_in(**claims):
+        jwt = cluster.token(store["metadata"]["namespace"], auth["serviceAccountRef"]["name"], **claims)
+        login = await server.call("update", f"auth/{auth['mountPath']}/login", {"role": auth["role"], "jwt": jwt}, "")
+        return login.auth["client_token"]
+
+    token = await log_in(aud=auth["serviceAccountRef"]["audiences"])
+    await server.call("read", f"{vault['path']}/data/{secret['spec']['dataFrom'][0]['extract']['key']}", token=token)
+    for denied in (log_in(), server.call("read", "kv-v2/data/bank", token=token)):
+        with pytest.raises(PermissionDenied):
+            await denied
+    (machine,) = (await server.call("read", "identity/machine")).data["machines"]
+    assert (machine["service_account"], bool(machine["last_login"])) == ("shop/web", True)
+    report = (await server.call("update", f"{WEB}/remove")).data
+    assert (report["readable_secrets"], report["not_revoked"]) == (["kv-v2/shop/db"], [])
+    assert not await server.alive(token)
+
+
+async def test_awkward_names_stay_text_and_never_share_a_secret(server):
+    await add(server, "kv/1e3", "kv/kv/A: b", "kv/x/y", "kv-v2/x-y", "kv/empty/")
+    response = await server.call("update", f"{WEB}/manifests")
+    assert response.data["secrets"] == {"kv/1e3": "1e3", "kv/kv/A: b": "kv-a-b"}
+    for line in ("name: '1e3'", "key: 'kv/kv/A: b'", "version: v1"):
+        assert line in response.data["manifests"]
+    assert len(response.warnings) == 3
+
+
+async def test_no_other_account_is_taken_over(server):
+    await add(server)
+    before = await server.keys_stored()
+    for account in ("shop/web", "shop/*", "web", "shop/a,b"):
+        with pytest.raises(InvalidRequest):
+            await add(server, name="other", account=account)
+    assert await server.keys_stored() == before
+
+
+async def test_another_role_is_no_machine(server):
+    role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
+    await server.call("update", "auth/kubernetes/role/web", role)
+    assert (await server.call("read", "identity/machine")).data["machines"] == []
+    with pytest.raises(NotFound):
+        await server.call("update", f"{WEB}/remove", {"mount": "kubernetes"})
+
+
+async def test_requests_that_do_not_fit_the_machine_are_rejected(server):
+    await add(server, "kv/a")
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", "identity/machine", {"name": "nas"})
+    for path, data in (("nas/manifests", {}), ("web/join-code", {}), ("web/manifests", {"ca_cert": "ca.crt"})):
+        with pytest.raises(InvalidRequest):
+            await server.call("update", f"identity/machine/{path}", data)
+    with pytest.raises(PermissionDenied):
+        await server.call("update", f"{WEB}/manifests", token=await token_without(server, "sys/grants/*"))
