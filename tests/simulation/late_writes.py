@@ -38,12 +38,14 @@ class LateWriteSearch:
         self._is_done = False
 
     async def run(self, faults: int) -> list[str]:
-        """Inject that many faults, and return the violations."""
+        """Inject that many faults, or a few times as many until one makes a write fail, and return the violations."""
         await self._nodes[0].write("sys/mounts/kv", type="kv")
         async with asyncio.TaskGroup() as clients:
             for _ in range(_CLIENTS):
                 clients.create_task(self._run_client())
-            for _ in range(faults):
+            for number in range(4 * faults):
+                if number >= faults and self.failed_writes:
+                    break
                 await self._inject_fault()
                 await asyncio.sleep(self._rng.uniform(*_THINK_SECONDS))
             self._is_done = True
