@@ -95,7 +95,7 @@ def parse(
     if parser.skipped_names:
         warn(f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}")
     if expanded := [each.name for each in parser.assignments if each.has_reference and each.value is not None]:
-        warn(f"{', '.join(expanded)} will not follow later changes of the variables that the file refers to with $.")
+        warn(f"References with $ are stored as values. If you change their source, also change {', '.join(expanded)}.")
     if parser.names_with_comment:
         warn(
             f"As in Docker Compose, # and the text after it are part of the value of "
@@ -141,19 +141,20 @@ def render_raw(variables: Mapping[str, str]) -> str:
 def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str:
     """Return ``text`` with exactly these variables. Its comments, its order and its unchanged lines are kept.
 
-    A text that cannot be parsed is replaced as a whole. Raises DotenvError as `render` and `render_raw` do.
+    So is a reference that yields the wanted value. A text that cannot be parsed is replaced as a whole.
+    Raises DotenvError as `render` and `render_raw` do.
     """
     write = render_raw if raw else render
     fresh, text = write(variables), text.removeprefix("\ufeff")
     try:
-        assignments = _raw_assignments(text) if raw else _Parser(text, False).parse_assignments()
+        assignments = _raw_assignments(text) if raw else _Parser(text, True, variables).parse_assignments()
         parts, position = [], 0
-        for name, value, start, end, has_reference in assignments:
+        for name, value, start, end, _ in assignments:
             line_end = text.find("\n", end) + 1 or len(text)
             if name not in variables:
                 parts.append(text[position : text.rfind("\n", 0, start) + 1])
                 position = line_end
-            elif value != variables[name] or has_reference:
+            elif value != variables[name]:
                 line, rest = write({name: variables[name]})[:-1], text[end:line_end]
                 if "#" in rest:  # Compose sees a comment only after a value and a space.
                     line += ("" if variables[name] else "''") + ("" if rest.lstrip(" ") != rest else " ")
@@ -165,6 +166,15 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
         return updated if (parse_raw if raw else parse)(updated) == variables else fresh
     except DotenvError:
         return fresh
+
+
+def stale_names(text: str, variables: Mapping[str, str]) -> list[str]:
+    """Return the variables that keep their value, although ``text`` builds them from one that changes.
+
+    Raises DotenvError.
+    """
+    before, rebuilt = _Parser(text, False).parse(), _Parser(text, True, variables).parse()
+    return [name for name, value in rebuilt.items() if value != before[name] == variables.get(name)]
 
 
 def quoted_names(variables: Mapping[str, str]) -> list[str]:
@@ -234,8 +244,10 @@ def _unescape(match: re.Match[str]) -> str:
 
 
 class _Parser:
-    def __init__(self, text: str, skip_unresolved: bool) -> None:
-        self._skip_unresolved = skip_unresolved
+    """With ``new_values``, references expand to those instead of the file's own values."""
+
+    def __init__(self, text: str, skip_unresolved: bool, new_values: Mapping[str, str] | None = None) -> None:
+        self._skip_unresolved, self._new_values = skip_unresolved, new_values
         self._text, self._position = text, 0
         self._variables: dict[str, str | None] = {}  # None for a skipped variable
         self._expanded_characters = 0
@@ -324,8 +336,9 @@ class _Parser:
         """Return the text for ``$$``, or for a reference to an earlier variable. Raises DotenvError for any other."""
         if reference[0] == "$$":
             return "$"
-        value = self._variables.get(reference[1] or reference[2] or "")
-        if value is None:
+        name = reference[1] or reference[2] or ""
+        value = (self._variables if self._new_values is None else self._new_values).get(name)
+        if value is None or name not in self._variables:
             raise UnresolvedError(
                 "$ can only refer to an earlier variable in the file, as $NAME or ${NAME}. Compose replaces an unset "
                 "one with nothing, so check which value the service gets. For a literal $, put the value in single "

@@ -55,7 +55,8 @@ def sync_advice(path: str = "PATH") -> str:
     import shlex
 
     return (
-        f"In each project's directory, let Caveau manage the .env file:\n\n    caveau sync add {shlex.quote(path)}\n\n"
+        f"In each project's directory, let Caveau manage the .env file. Name that project's secret:\n\n"
+        f"    caveau sync add {shlex.quote(path)}\n\n"
         "Then install the service that keeps these files current:\n\n    caveau sync install\n\n"
         f"For a job such as a backup, use: caveau exec -secret={shlex.quote(path)} -- PROGRAM"
     )

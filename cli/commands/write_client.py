@@ -65,7 +65,7 @@ def write_client(run: Invocation) -> int:
         write_private(target, _archive(), 0o755)
     except OSError as error:
         raise CommandError(f"{target} cannot be written: {error.strerror}", 1) from None
-    return run.echo(f"Success! Copy {target} to a host with Python 3.11 or newer, as /usr/local/bin/caveau.")
+    return run.echo(f"Success! Copy {target} to another host with Python 3.11 or newer, as /usr/local/bin/caveau.")
 
 
 def _archive() -> bytes:

@@ -141,6 +141,7 @@ def test_an_update_changes_only_the_lines_whose_values_change():
     text = '# note\r\nexport B=old # why\r\nGONE="1\n2"\nA=two words\nE=1 # empty\nURL=x${B}'
     variables = {"A": "two words", "B": "n$w", "E": "", "NEW": "1", "URL": "xold"}
     assert update(text, variables) == "# note\r\nexport B='n$w' # why\r\nA=two words\nE='' # empty\nURL=xold\nNEW=1\n"
+    assert update("# note\nA=1\nB=$A\nC=$B", {"B": "1", "C": "1"}) == "# note\nB=1\nC=$B\n"
     for before, after in itertools.pairwise(random_secrets(500)):
         assert update(f"# note\n{render(before)}", after) == f"# note\n{render(after)}"
 

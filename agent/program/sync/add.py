@@ -69,6 +69,10 @@ def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | Non
     """Return the project file with a table for the new file, or None if it already has that table."""
     table = _file_table(directory, flags, [canonical_path(path) for path in paths])
     if not (directory / FILE_NAME).exists():
+        others = sorted(path.name for path in directory.glob("*.env"))
+        if others and ".env" not in others and not flags.get_string("file"):  # No service may read a new .env.
+            choices = " or ".join(shlex.quote(f"-file={name}") for name in others)
+            raise ProjectError("config", f"There is no .env here. Add {choices}, or -file=.env to create it.")
         return _preamble(bool(compose_files(directory)) and not flags.get_bool("raw")) + table
     (new,) = load_project(directory, table).files
     for file in load_project(directory).files:
@@ -128,7 +132,12 @@ def _describe_hooks(syncer: Syncer, project: Project) -> None:
         except ProjectError:
             terminal.warn(f'A change cannot reach the containers until "{shlex.join(project.compose)} ps" works here.')
         else:
-            none = f"none. If you start them with -p or -f, add those options to compose in {FILE_NAME}"
-            print(f"A change recreates the running services, which are now: {services or none}.")
+            print(f"A change recreates the running services, which are now: {services or 'none'}.")
+            if not services:
+                print(
+                    "If they are running, changes will not reach them, because Compose knows them by another name, "
+                    f'as after you rename the directory. Find it with "{shlex.join(project.compose)} ls", and add '
+                    f"-p or -f to compose in {FILE_NAME}."
+                )
     elif not project.command:
         print(f"To restart a service after a change, set command in {FILE_NAME}.")

@@ -106,6 +106,6 @@ def _warn_about_quotes(directory: Path, change: Change) -> None:
         return
     if names := dotenv.quoted_names(dict(after.items() - before.items())):
         terminal.warn(
-            f'{directory / file.path} has quotes around {format_names(names)}. Podman and "docker run" take them as '
-            f"part of the value, and need raw = true in {FILE_NAME}."
+            f'{directory / file.path} has quotes around {format_names(names)}. If Podman or "docker run" reads it, set '
+            f"raw = true in {FILE_NAME}, because they keep the quotes. Compose, systemd and shells remove them."
         )

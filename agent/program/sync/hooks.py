@@ -15,7 +15,7 @@ from threading import Lock
 from ...errors import format_error
 from .delivery import announce
 from .errors import ProjectError
-from .project import Project
+from .project import FILE_NAME, Project
 from .trust import require_trusted
 
 _STOP_SECONDS = 5
@@ -59,10 +59,13 @@ class Hooks:
                 self._execute(project, (*project.compose, *update), names)
                 announce(project.directory, f"Recreated {', '.join(services)}.")
             else:
-                announce(project.directory, "No service is running, so none was recreated.")
+                advice = 'Start them with "up -d", because "start" keeps the old variables.'
+                announce(project.directory, f"No services are running, so none were recreated. {advice}")
         if project.command:
             self._execute(project, project.command, names)
             announce(project.directory, "The command has succeeded.")
+        elif not project.compose:
+            announce(project.directory, f"{FILE_NAME} has no command, so restart the service yourself.")
 
     def active_services(self, project: Project, names: Collection[str]) -> list[str]:
         def query(*arguments: str) -> str:

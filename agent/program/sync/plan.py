@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from ....cli import dotenv
+from ....framework.host.files import decode_file_text
 from .errors import ProjectError
 from .project import File, Project
 from .rendering import format_names, parse_env, render, values_of
@@ -34,7 +36,12 @@ def plan(project: Project, state: State, secrets: Mapping[str, Fetched], force_c
     changes = [_plan_file(project, state, file, secrets) for file in project.files]
     for change in changes if force_command else ():
         if error := change.objection:
-            keep = f"To keep the file, {_store_advice(project, change.file)}\n" if change.old else ""
+            keep = ""
+            if change.old and error.reason != "render":
+                keep = f"To keep the file, {_store_advice(project, change.file)}\n"
+            last = state.files.get(change.file.path)
+            if error.reason == "edited" and last and last.inputs != change.delivered.inputs:
+                keep = f"An update is also waiting. Keeping the file discards it, unless you copy it in first.\n{keep}"
             raise ProjectError(error.reason, f"{error}\n{keep}To take the server's values, run: {force_command}")
     return changes
 
@@ -58,6 +65,8 @@ def _plan_file(project: Project, state: State, file: File, secrets: Mapping[str,
         objection = _edit_objection(file, old.data, data, last) if old else None
         if last and has_new_values and not objection:
             objection = _loss_objection(file, state, secrets, set(last.names) - set(delivered.names))
+        if old and file.is_env and not file.raw and not objection:
+            objection = _reference_objection(file, old.data, data)
     return Change(file, old, new, delivered, new != old or has_new_values, objection)
 
 
@@ -76,6 +85,9 @@ def _edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) 
             extra = len(before.keys() - after.keys())
             detail = f" in {format_names(names)}." if names else "."
             detail += f" Variables that only the file has: {extra}." if extra else ""
+        if not last and not file.raw and values_of(file._replace(raw=True), old) == values_of(file, new):
+            advice = "If you imported it with -raw, add -raw here too."
+            return ProjectError("render", f"{file.path} differs from the secret only in its quoting. {advice}")
     start = "has been edited" if last else "already exists"
     return ProjectError("edited", f"{file.path} {start}, and differs from {' and '.join(file.secrets)}{detail}")
 
@@ -90,6 +102,15 @@ def _loss_objection(file: File, state: State, secrets: Mapping[str, Fetched], lo
             )
     if lost:  # "kv put" in place of "kv patch" must not give a service an empty password.
         return ProjectError("missing", f"{file.path} would lose {format_names(lost)}, which the secret no longer has.")
+    return None
+
+
+def _reference_objection(file: File, old: bytes, new: bytes) -> ProjectError | None:
+    """An import expands ``URL=db://${PASSWORD}``, so a rotation of the password alone leaves the old one in the URL."""
+    with suppress(dotenv.DotenvError, UnicodeDecodeError):  # Such a file has no references.
+        if names := format_names(dotenv.stale_names(decode_file_text(old), parse_env(new, raw=False))):
+            problem = f"{file.path} builds {names} from a variable that has changed, but the secret has the old result."
+            return ProjectError("render", f"{problem} Change {names} in the secret too.")
     return None
 
 

@@ -76,9 +76,8 @@ def load_project(directory: Path, text: str | None = None) -> Project:
         if not 0 < (timeout := durations.parse(table.get("timeout", "10m"))) <= 24 * durations.HOUR:
             raise ValueError("timeout must be positive, and at most 24h")
     except OSError as error:
-        advice = (
-            "" if os.path.exists(directory) else '. If the project is gone, run "caveau sync remove" with its path.'
-        )
+        advice = '. Run "caveau sync remove" with this path. If the project has moved, run "caveau sync add" there.'
+        advice = "" if os.path.exists(directory) else advice
         raise ProjectError("config", format_error(error) + advice) from None
     except ValueError as error:
         raise ProjectError("config", f"{FILE_NAME}: {error}") from None

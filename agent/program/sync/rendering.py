@@ -79,12 +79,16 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
     scratch = template.Scratch().as_struct()
     functions: dict[str, Callable[..., Any]] = {**template.FUNCTIONS, "index": index, "scratch": lambda: scratch}
     unsupported = dict.fromkeys(("secret", "secrets", "pkiCert"), f"name the secret in {FILE_NAME}, and write .FIELD")
+    advice = ""
+    if file.delimiters[0] in ("", "{{"):
+        advice = f" If the file has braces of its own, use -delimiters='[[ ]]', or delimiters in {FILE_NAME}."
     try:
         parsed = template.Template(source, file.delimiters[0], file.delimiters[1], strict=True)
         parsed.check(functions, template.UNSUPPORTED_FUNCTIONS | unsupported)
+        advice = ""  # The syntax is valid.
         text = parsed.render(functions, template.from_json(fields))
     except template.TemplateError as error:
-        raise ProjectError("render", f"Cannot render {file.path}: {error}.") from None
+        raise ProjectError("render", f"Cannot render {file.path}: {error}.{advice}") from None
     except ImportError as error:
         problem = f"a function needs {error.name}, which comes with a full installation of Caveau"
         raise ProjectError("render", f"Cannot render {file.path}: {problem}.") from None

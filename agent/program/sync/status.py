@@ -25,9 +25,9 @@ def status(run: Invocation) -> int:
         terminal.error(NO_PROJECTS)
     else:
         run.print_table([_row(project) for project in projects], ("Project", "Status", "Checked", "Secrets"))
-        for project in projects:
-            if project["message"]:
-                run.echo(f"\n{project['directory']}: {project['message']}")
+        for message in dict.fromkeys(project["message"] for project in projects if project["message"]):
+            affected = [project["directory"] for project in projects if project["message"] == message]
+            run.echo(f"\n{'All projects' if len(affected) == len(projects) > 1 else ', '.join(affected)}: {message}")
         if not is_running:
             run.echo('\nThe service is not running. Unless cron runs "caveau sync", run: caveau sync install')
     return 0 if projects and all(project["status"] == "current" for project in projects) else 2

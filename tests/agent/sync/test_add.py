@@ -41,6 +41,38 @@ def test_a_different_file_is_replaced_only_by_force_and_then_saved(host, tmp_pat
     assert [copy.read_text() for copy in tmp_path.rglob("*.old")] == [text]
 
 
+def test_a_rotation_does_not_leave_the_old_password_in_a_url(host):
+    ENV.write_text("USER_NAME=ann\nPW=hunter1\nURL=db://${PW}\n", "utf-8-sig")
+    assert "also change URL" in host.caveau("kv", "import", "secret/nas/app", ".env")
+    host.sync("add", "secret/nas/app")
+    for change, code in (("PW=hunter2", 2), ("URL=db://hunter2", 0), ("USER_NAME=bob", 0), ("PW=hunter3", 2)):
+        host.caveau("kv", "patch", "secret/nas/app", change)
+        assert ("Change URL" if code else "restart the service yourself") in host.sync(code=code)
+    assert ENV.read_text() == "USER_NAME=bob\nPW=hunter2\nURL=db://${PW}\n"
+    host.sync("-force", ".")
+    assert ENV.read_text() == "USER_NAME=bob\nPW=hunter3\nURL=db://hunter2\n"
+
+
+def test_a_forgotten_flag_is_named(host):
+    host.rotate("hunter$x")
+    Path("app.env").write_text("USER_NAME=ann\nPW=hunter$x\n")
+    Path("tpl").write_text("{{ theirs }}")
+    assert "Add -file=app.env" in host.sync("add", "secret/nas/app", code=2)
+    assert "add -raw" in host.sync("add", "-file=app.env", "secret/nas/app", code=2)
+    assert "-delimiters" in host.sync("add", "-file=conf", "-template=tpl", "secret/nas/app", code=2)
+    assert sorted(os.listdir()) == ["app.env", "tpl"]
+    host.sync("add", "-file=.env", "secret/nas/app")
+
+
+def test_the_status_shows_a_common_problem_once(host, tmp_path, monkeypatch):
+    host.sync("add", "secret/nas/app")
+    monkeypatch.chdir(tmp_path)
+    host.sync("add", "secret/nas/app")
+    host.caveau("machine", "remove", "nas")
+    host.sync(code=2)
+    assert host.sync("status", code=2).count("Cannot check") == 1
+
+
 def test_each_kind_of_file_can_be_added(host):
     host.rotate("hunter $1")
     Path("tpl").write_text("<< .USER_NAME >>")

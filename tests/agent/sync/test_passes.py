@@ -111,6 +111,13 @@ def test_an_edit_can_be_kept_or_discarded(host, name, advice, result):
     assert (files_with(result), runs()) == (3, 2)
 
 
+def test_the_advice_for_an_edit_mentions_a_rotation_that_it_would_undo(host):
+    Path(".env").write_text(Path(".env").read_text() + "MINE=1\n")
+    assert "also waiting" not in host.sync(code=2)
+    host.rotate("hunter2")
+    assert "also waiting" in host.sync(code=2)
+
+
 def test_an_acl_survives_a_rotation(host):
     # This is the result of "setfacl -m u:UID:r" for a file with mode 0600.
     acl = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, os.getuid(), 4, 0, -1, 16, 4, -1, 32, 0, -1)
