@@ -64,6 +64,7 @@ _FLAGS = (
         "password. May be repeated.",
         placeholder="block/request",
     ),
+    Flag("chart-setup", "string", "Directory with the Secret of the Helm chart's setup.enabled.", hidden=True),
     Flag("log-level", "string", "Log level: trace, debug, info, warn or error.", env="LOG_LEVEL"),
     Flag("log-format", "string", "Log format: standard or json.", env="LOG_FORMAT"),
     Flag(
@@ -185,6 +186,10 @@ def _serve(run: Invocation, signals: Signals) -> int:
         config = replace(
             _with_log_flags(load(paths), flags), initialize_again=tuple(flags.get_strings("initialize-again"))
         )
+        if keys := flags.get_string("chart-setup"):
+            from .setup.chart_requests import with_setup
+
+            config = with_setup(config, Path(keys))
         addresses = [listener.address for listener in config.listeners if listener.type == "tcp"]
         if dev:
             address = flags.get_string("dev-listen-address") or _DEV_ADDRESS

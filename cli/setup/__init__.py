@@ -6,4 +6,5 @@ create and show the credentials, which are sent only to a ``private_server``. ``
 ``undo`` reverts them.
 
 ``endpoint`` chooses the public address and the source of TLS, and ``address_change`` changes them later.
+``chart_hook`` and ``chart_requests`` give the Helm chart the same keys and initial contents.
 """

@@ -6,6 +6,28 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
+# A complete server, as from `caveau setup`: the user admin, a recovery key, KV at secret/, the web UI, Kubernetes auth,
+# and verified daily snapshots.
+setup:
+  enabled: false
+  # The public address, for links, OIDC and passkeys. If empty, it is https:// and the host of the Ingress.
+  address: ""
+  # Each pod's second volume, for the snapshots.
+  backups:
+    size: 10Gi
+    # That of the data if empty. Prefer a class on other disks.
+    className: ""
+  # With a bucket, snapshots are also uploaded to S3.
+  s3:
+    bucket: ""
+    region: ""
+    # The URL of a service other than AWS.
+    endpoint: ""
+    # The folder in the bucket, which no other server may use; NAME if empty.
+    prefix: ""
+    # A Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If empty, the pod needs an IAM role.
+    secretName: ""
+
 # Number of nodes: 1, 3, 5 or 7. A cluster of three survives the failure of one node, and a cluster of five the failure
 # of two. Increasing it adds nodes to a running cluster. They join automatically and are unsealed like the others.
 replicas: 1
@@ -33,7 +55,7 @@ seal:
   # initialized automatically: its first user is admin, with the password in admin.password of the same Secret.
   secretName: ""
   # Let the chart create this Secret, as NAME-keys. If null, a new installation does so if it also creates the
-  # certificate, and an upgrade changes nothing.
+  # certificate or has setup.enabled, and an upgrade changes nothing.
   generate: null
   # With several pods, unsealed pods unseal their restarted peers.
   peer: false
@@ -204,7 +226,7 @@ server:
 
   podManagementPolicy: Parallel
   updateStrategyType: OnDelete
-  # Annotate pods with a hash of the configuration, to show which still need a restart.
+  # Annotate pods with a hash of the configuration, to show which still need a restart. RollingUpdate implies it.
   includeConfigAnnotation: false
   resources: {}
   annotations: null

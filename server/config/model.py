@@ -226,6 +226,7 @@ class ServerConfig:
     applied: tuple[ApplyConfig, ...] = ()
     first_requests: tuple[InitRequest, ...] = ()
     initialize_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
+    chart_keys: str = ""  # -chart-setup: the directory with the password and the recovery key of a new server
     user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=empty_mapping)
     disable_user_lockout: bool | None = None  # from the environment, for all auth methods and mounts
     checks_file_permissions: bool = False  # from the environment

@@ -10,7 +10,7 @@ import asyncio
 import contextlib
 import logging
 import os
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -23,7 +23,7 @@ from ..access.requests.envelope import envelope
 from ..access.requests.request import LogicalRequest, new_request_id
 from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references
 from ..core import Core
-from ..seal.init import initialize
+from ..seal.init import ExistingKey, initialize
 
 _log = logging.getLogger("caveau.server.first_start")
 _PROGRESS_KEY = "core/first-start"
@@ -40,14 +40,13 @@ async def first_start(core: Core) -> None:
         return  # in a cluster, only the node without retry_join initializes
     if requests and not await core.seal.initialized():
         try:
-            await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False)
+            await initialize_without_token(core)
         except AlreadyInitialized:
             return  # by another server that shares the store, which also runs the requests
         except StoreError as error:
             failure = StoreError(f"failed to initialize the server: {error}")
             failure.status = error.status  # 503 shows that another attempt can succeed
             raise failure from error
-        _log.info("initialized automatically, as configured")
     if core.seal.sealed or (not to_repeat and await core.physical.get(_PROGRESS_KEY) is None):
         return
     if not requests:
@@ -55,21 +54,32 @@ async def first_start(core: Core) -> None:
             "the automatic initialization was not completed, and its requests are no longer in the "
             "configuration: restore them if nobody can log in. Completed requests are not repeated"
         )
-    elif not await _wait_until_active(core):
+    elif not await wait_until_active(core):
         _log.error("the automatic initialization is not complete: restart this node when it can become the active node")
     else:
-        raw = await core.unsealed().store.get(_PROGRESS_KEY)
-        progress = {"done": [request.path for request in requests]} if raw is None else orjson.loads(raw)
-        progress["done"] = [path for path in progress.get("done", ()) if path not in to_repeat]
         try:
-            await _InitRequestRunner(core, requests, progress).run()
+            await run_requests(core, to_repeat)
         except CaveauError as error:
             _log.error("%s. Fix the configuration and restart the server to resume from this request", error)
         if to_repeat:  # a user who forgot a password has probably been locked out
             await core.current.lockout.unlock_all()
 
 
-async def _wait_until_active(core: Core) -> bool:
+async def initialize_without_token(core: Core, recovery_key: ExistingKey | None = None) -> None:
+    """Initialize the server, with all configured requests still to run. Raises CaveauError."""
+    await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False, existing=recovery_key)
+    _log.info("initialized automatically, as configured")
+
+
+async def run_requests(core: Core, to_repeat: Collection[str]) -> None:
+    """Run the requests that have not completed, and those in ``to_repeat``, on the active node. Raises CaveauError."""
+    requests, raw = core.config.first_requests, await core.unsealed().store.get(_PROGRESS_KEY)
+    progress = {"done": [request.path for request in requests]} if raw is None else orjson.loads(raw)
+    progress["done"] = [path for path in progress.get("done", ()) if path not in to_repeat]
+    await _InitRequestRunner(core, requests, progress).run()
+
+
+async def wait_until_active(core: Core) -> bool:
     """Wait for the election, and return whether this node became active before the timeout."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_ELECTION_TIMEOUT_SECONDS):

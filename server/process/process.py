@@ -398,6 +398,7 @@ class _Process:
             from .. import unsealed  # noqa: F401
         with extending_start_timeout():  # unsealing verifies the data, and may heal it
             await self.unseal_and_initialize(core)
+            await self.start_chart_tasks(core)
         if self.dev:
             await self.dev.open(core)
         elif core.seal.storage_type == "inmem":
@@ -424,6 +425,20 @@ class _Process:
 
                     await warn_of_missing_data(location)
 
+    async def start_chart_tasks(self, core: Core) -> None:
+        """In a pod of the Helm chart, keep the record of the initialization, and run the chart's setup."""
+        if self.dev or not (name := os.environ.get("CAVEAU_CHART_RECORD")):
+            return
+        from .kubernetes.chart_setup import ChartSetup
+        from .kubernetes.record import InitializationRecord
+
+        record = InitializationRecord(core, name)
+        if self.config.chart_keys:
+            setup = ChartSetup(core, record.config_map)
+            await setup.start()
+            self.tasks.spawn(setup.run())
+        self.tasks.spawn(record.run())
+
     async def unseal_and_initialize(self, core: Core) -> None:
         """Auto-unseal and self-initialize the server. If the seal or a shared database is unavailable, retry in the
         background. Raises CaveauError if the initialization fails for another reason.
@@ -445,7 +460,7 @@ class _Process:
 
     async def initialize(self, core: Core) -> None:
         """Run the remaining self-initialization steps. Raises CaveauError if the server cannot be initialized."""
-        if not core.seal.uses_shamir:
+        if not core.seal.uses_shamir and not self.config.chart_keys:
             from .first_start import first_start
 
             await first_start(core)

@@ -6,29 +6,21 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import socket
 from collections.abc import Mapping
 from contextlib import suppress
-from urllib.parse import quote
-
-import orjson
 
 from ... import VAULT_VERSION
-from ...framework.clients.http_client import TransportError
-from ...framework.clients.stdlib_http_client import StdlibHttpClient
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, Unavailable
-from ...framework.formats.jsontext import parse_object
-from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
-from ..config import RegistrationConfig, join_address
+from ...framework.errors import CaveauError
+from ..config import RegistrationConfig
 from ..core import Core
+from .kubernetes.api import KubernetesObject
 
 _log = logging.getLogger("caveau.server.registration")
 
 _POLL_INTERVAL_SECONDS = 0.25  # checking the server's state costs a few microseconds
 _RETRY_SECONDS = 1.0, 10.0  # initial and maximum backoff
-_REQUEST_TIMEOUT_SECONDS = 15.0
 _OVERLAP_SECONDS = 0.5
 """How long a node that has stepped down keeps the active label, and forwards requests. The active service would refuse
 connections while no pod has that label."""
@@ -102,36 +94,7 @@ class Registration:
         return {**labels, "vault-version": VAULT_VERSION}
 
     async def _patch_labels(self, labels: Mapping[str, str]) -> None:
-        """Patch the pod's labels through the Kubernetes API. Raises Unavailable on failure.
-
-        The service account files are read each time, because Kubernetes rotates them.
-        """
-        host, port = (os.environ.get(f"KUBERNETES_SERVICE_{name}", "") for name in ("HOST", "PORT"))
-        api_address = join_address(host, int(port) if port.isdecimal() else 443)
-        if not host:
-            raise Unavailable("KUBERNETES_SERVICE_HOST is not set: the server is not running in a pod")
-        ca_pem, token = await pod_file("ca.crt"), await pod_file("token")
-        if not (ca_pem and token):
-            raise Unavailable(
-                f"the service account token or CA certificate is missing from {SERVICE_ACCOUNT_DIRECTORY}: "
-                "check that the pod mounts them"
-            )
-        namespace = self._config.namespace or (await pod_file("namespace")).strip()
-        pod = self._config.pod_name or socket.gethostname()
-        url = f"https://{api_address}/api/v1/namespaces/{quote(namespace, safe='')}/pods/{quote(pod, safe='')}"
-        headers = {"Authorization": f"Bearer {token.strip()}", "Content-Type": "application/merge-patch+json"}
-        body = orjson.dumps({"metadata": {"labels": labels}})
-        client = StdlibHttpClient(ca_pem, proxies=False, short_wildcards=True)
-        try:
-            async with asyncio.timeout(_REQUEST_TIMEOUT_SECONDS):
-                response = await client.request(
-                    "PATCH", url, headers=headers, body=body, timeout=_REQUEST_TIMEOUT_SECONDS, retries=None
-                )
-        except (TransportError, TimeoutError) as error:
-            raise Unavailable(
-                f"failed to connect to the Kubernetes API server: {str(error) or 'request timed out'}"
-            ) from None
-        if response.status >= 300:
-            reason = str((parse_object(response.body) or {}).get("message") or "no reason given")[:255]
-            raise Unavailable(f"the Kubernetes API server returned {response.status}: {reason}")
+        """Patch the pod's labels through the Kubernetes API. Raises Unavailable on failure."""
+        pod = KubernetesObject("Pod", self._config.pod_name or socket.gethostname(), self._config.namespace)
+        await pod.patch({"metadata": {"labels": labels}})
         self._applied_labels = labels

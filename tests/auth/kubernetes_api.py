@@ -51,6 +51,7 @@ class Api:
         self.namespaces: dict[str, dict[str, str]] = {}  # labels
         self.pods: dict[str, dict[str, str]] = {}  # labels by NAMESPACE/NAME
         self.annotations: dict[str, dict[str, str]] = {}  # of service accounts, by NAMESPACE/serviceaccounts/NAME
+        self.documents: dict[str, dict[str, Any]] = {}  # Secrets and ConfigMaps, by NAMESPACE/RESOURCE/NAME
         self.reviews: list[dict[str, Any]] = []  # the spec and caller of each TokenReview
         self.objects = Objects(self.namespaces, self.accounts)
         self.request_log: list[str] = []
@@ -143,7 +144,7 @@ class Api:
         if not accepted & {"*/*", _KEYS if path == "/openid/v1/jwks" else _JSON}:
             return 406, {"kind": "Status", "message": "only the following media types are accepted: ..."}
         if (method == "POST" and content_type != _JSON) or (
-            method == "PATCH" and not content_type.endswith("-patch+json")
+            method == "PATCH" and not content_type.endswith(("-patch+json", "/apply-patch+yaml"))
         ):
             return 415, {"kind": "Status", "message": "the body of the request was in an unknown format"}
         if path == "/.well-known/openid-configuration":
@@ -169,6 +170,14 @@ class Api:
         if method == "PATCH" and (pod := name.replace("/pods/", "/")) in self.pods:
             self.pods[pod] = {**self.pods[pod], **body["metadata"]["labels"]}
             return 200, {"kind": "Pod", "metadata": {"labels": self.pods[pod]}}
+        if method == "GET" and (pod := name.replace("/pods/", "/")) in self.pods:
+            return 200, {"kind": "Pod", "metadata": {"labels": self.pods[pod]}}
+        if content_type.endswith("+yaml"):
+            stored = self.documents.setdefault(name.partition("?")[0], body)
+            return (201, body) if stored == body else (409, {"kind": "Status", "message": "Apply failed"})
+        if name in self.documents:
+            self.documents[name] |= body
+            return 200, self.documents[name]
         if name in self.annotations:
             uid = self.accounts.get("system:serviceaccount:" + name.replace("/serviceaccounts/", ":"))
             return 200, {"kind": "ServiceAccount", "metadata": {"annotations": self.annotations[name], "uid": uid}}

@@ -65,6 +65,12 @@ def pod(objects: Objects, name: str = "caveau") -> tuple[dict[str, Any], dict[st
     return spec, spec["containers"][0]
 
 
+def hook(objects: Objects) -> dict[str, Any]:
+    """Return the argument of the hook that creates the Secrets, which is empty if there is no hook."""
+    jobs = [manifest["spec"]["template"]["spec"] for manifest in objects.values() if manifest["kind"] == "Job"]
+    return json.loads(jobs[0]["containers"][0]["args"][0]) if jobs else {}
+
+
 def environment(container: dict[str, Any]) -> dict[str, Any]:
     """Return a container's environment variables by name, asserting that none is set twice."""
     variables = {variable["name"]: variable.get("value") for variable in container["env"]}

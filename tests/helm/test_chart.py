@@ -5,7 +5,6 @@ These tests do not use a cluster.
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 import subprocess
@@ -23,9 +22,8 @@ from caveau.server.process.process import DRAIN_SECONDS
 from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server, caveau_server_sealed, clean_environment
 from caveau.version import RELEASE
-from cryptography import x509
 
-from .rendered import CHART, ROOT, HelmError, Objects, config, environment, helm, lint, notes, pod, render
+from .rendered import CHART, ROOT, HelmError, Objects, config, environment, helm, hook, lint, notes, pod, render
 
 pytestmark = pytest.mark.peer
 
@@ -50,6 +48,8 @@ FULL = {
     "imagePullSecrets": [{"name": "pull"}], "priorityClassName": "high", "resources": {},
 }  # fmt: skip
 VALUES = {"none": NONE, "tls": TLS, "clear": CLEARTEXT, "three": THREE, "opens": AUTO_UNSEAL, "full": FULL}
+SETUP = {"setup": {"enabled": True}}
+VALUES["setup"] = FULL | {"replicas": 3, "setup": {"enabled": True, "s3": {"bucket": "backups", "secretName": "s3"}}}
 every_values = pytest.mark.parametrize("values", VALUES.values(), ids=VALUES)
 
 
@@ -86,7 +86,7 @@ def test_the_rendered_configuration_is_valid_and_matches_the_pod(values, tmp_pat
     (listener,) = served.listeners
     assert served.storage.options["path"].startswith(f"{DATA}/")
     assert mounts[DATA] == "data"
-    assert container["args"] == ["server", "-config=/etc/caveau"]
+    assert container["args"][:2] == ["server", "-config=/etc/caveau"]
     assert mounts["/etc/caveau"] == "config"
     assert listener.address.endswith(f":{PORT}")
     assert [port["containerPort"] for port in container["ports"]] == [PORT, PORT + 1]
@@ -153,10 +153,13 @@ def test_disruption_budget_allows_one_node_of_three():
 
 
 def rbac_permissions(objects: Objects) -> list[Any]:
-    """Return the RBAC rules of the chart's role bindings, or the role's name if the chart does not define the role."""
+    """Return the RBAC rules of the server's role bindings, or the name of a role that the chart does not define."""
     rules = []
     for manifest in objects.values():
-        if manifest["kind"] in ("RoleBinding", "ClusterRoleBinding"):
+        if (
+            manifest["kind"] in ("RoleBinding", "ClusterRoleBinding")
+            and manifest["subjects"][0]["name"] != "caveau-hook"
+        ):
             role = objects.get(f"{manifest['roleRef']['kind']}/{manifest['roleRef']['name']}")
             rules += role["rules"] if role else [manifest["roleRef"]["name"]]
     return rules
@@ -180,7 +183,13 @@ def test_pod_has_minimal_privileges(values):
     pod_names = [f"caveau-{number}" for number in range(spec["replicas"])]
     labels = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get", "patch"], "resourceNames": pod_names}
     accounts = {"apiGroups": [""], "resources": ["serviceaccounts"], "verbs": ["get"]}
-    assert sorted(rbac_permissions(objects), key=str) == ["system:auth-delegator", labels, accounts]
+    record = labels | {
+        "resources": ["configmaps"],
+        "verbs": ["get", "create", "patch"],
+        "resourceNames": ["caveau-initialized"],
+    }
+    records = [record] * ("CAVEAU_CHART_RECORD" in environment(container))
+    assert sorted(rbac_permissions(objects), key=str) == ["system:auth-delegator", *records, labels, accounts]
 
 
 def test_pod_without_permissions_has_no_token():
@@ -303,6 +312,10 @@ def test_the_commands_of_the_guide_use_the_pushed_image_and_add_nodes():
 @pytest.mark.parametrize("values", [
     {"tls": {"enabled": False}},  # clear text by accident
     TLS | {"replicas": 2},
+    SETUP | {"seal": {"generate": False}},
+    SETUP | {"server": {"dev": {"enabled": True}}},
+    SETUP | {"server": {"dataStorage": {"enabled": False}}},
+    {"setup": {"s3": {"bucket": "backups"}}},
     TLS | {"replica": 3},
     TLS | {"ingress": {"enabled": True}},
     TLS | {"service": {"port": "x"}},
@@ -329,19 +342,24 @@ def test_auto_unseal_configuration_matches_the_compose_file(tmp_path):
     assert not rendered.first_requests
 
 
-def test_chart_generates_secrets_that_are_not_supplied():
-    objects = render(NONE)
-    keys, tls = objects["Secret/caveau-keys"], objects["Secret/caveau-tls"]
-    assert re.fullmatch(rb"[0-9a-f]{64}", base64.b64decode(keys["data"]["unseal.key"]))
-    assert len(base64.b64decode(keys["data"]["admin.password"])) == 32
-    certificate = x509.load_pem_x509_certificate(base64.b64decode(tls["data"]["tls.crt"]))
-    names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    assert {"caveau.secrets.svc", "*.caveau-internal.secrets.svc", "localhost"} <= set(
-        names.get_values_for_type(x509.DNSName)
-    )
-    for secret in (keys, tls):  # losing the key, or overwriting it, loses all data
-        assert secret["immutable"] is True
-        assert secret["metadata"]["annotations"]["helm.sh/resource-policy"] == "keep"
+@pytest.mark.parametrize("values", [NONE, SETUP])
+def test_renderings_are_identical_and_contain_no_secret(values):
+    assert helm("template", values=values) == helm("template", values=values)
+    assert [name for name in render(values) if name.startswith("Secret/")] == []
+
+
+def test_the_hook_can_use_only_its_own_secrets_and_receives_no_requests():
+    objects = render({"seal": {"secretName": "mine"}})
+    rules = {rule["resources"][0]: rule["resourceNames"] for rule in objects["Role/caveau-hook"]["rules"]}
+    assert rules == {"secrets": ["caveau-tls"], "pods": ["caveau-0"], "configmaps": ["caveau-initialized"]}
+    (labels,) = [job["spec"]["template"]["metadata"]["labels"] for job in objects.values() if job["kind"] == "Job"]
+    assert not objects["Service/caveau"]["spec"]["selector"].items() <= labels.items()
+
+
+def test_a_rolling_update_replaces_the_pods_when_the_configuration_changes():
+    values = {"server": {"updateStrategyType": "RollingUpdate"}}
+    before, after = (render(values | {"unauthenticatedAccess": access}) for access in (["generate-root"], []))
+    assert before["StatefulSet/caveau"]["spec"]["template"] != after["StatefulSet/caveau"]["spec"]["template"]
 
 
 @pytest.mark.parametrize(("values", "created"), [
@@ -353,14 +371,13 @@ def test_chart_generates_secrets_that_are_not_supplied():
     ({"seal": {"secretName": "mine"}}, {"caveau-tls"}),
 ])  # fmt: skip
 def test_the_chart_creates_no_secret_in_place_of_yours(values, created):
-    assert {name.removeprefix("Secret/") for name in render(values) if name.startswith("Secret/")} == created
+    assert set(filter(None, map(hook(render(values)).get, ("keys", "tls")))) == created
 
 
 def test_an_upgrade_does_not_change_the_seal(tmp_path):
     """The data is sealed with Shamir key shares, and the operator has only removed the certificate from the values."""
     objects = render(NONE, upgrade=True)
-    assert "Secret/caveau-tls" in objects
-    assert "Secret/caveau-keys" not in objects
+    assert (hook(objects)["tls"], hook(objects)["keys"]) == ("caveau-tls", "")
     assert config(objects["ConfigMap/caveau"]["data"]["caveau.hcl"], tmp_path).seals == ()
 
 
@@ -408,6 +425,7 @@ def test_every_default_value_is_in_the_schema():
 
 @pytest.mark.parametrize(("values", "shown"), [
     (NONE, ["login"]),
+    (THREE | SETUP, ["login"]),
     (THREE, ["operator init", *["operator unseal"] * 3]),
     (THREE | {"seal": {"generate": True}}, ["operator init"]),
 ])  # fmt: skip

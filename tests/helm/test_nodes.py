@@ -10,6 +10,7 @@ import contextlib
 import http.client
 import json
 import re
+import shutil
 import ssl
 import subprocess
 import sys
@@ -22,20 +23,25 @@ from caveau.tests.auth.kubernetes_api import Api, kubernetes_api
 from caveau.tests.support.peers import clean_environment, free_port
 from caveau.tests.support.waiting import until
 
-from .rendered import Objects, pod, render
+from .rendered import Objects, hook, pod, render
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
+SETUP = {"setup": {"enabled": True}}
+RECORD = "secrets/configmaps/caveau-initialized"
+
 # The image's entry point, patched to read the pod's service account files from another directory.
 ENTRY_POINT = """
-import sys
+import runpy, sys
 from pathlib import Path
 from caveau.cli.main import main
 from caveau.framework.host import pod
 from caveau.server.process import registration
 pod.SERVICE_ACCOUNT_DIRECTORY = Path(sys.argv.pop(1))
 registration._PROPAGATION_SECONDS = 60.0
-sys.exit(main(sys.argv[1:]))
+if sys.argv[1] == "server":
+    sys.exit(main(sys.argv[1:]))
+runpy.run_module("caveau.cli.setup.chart_hook", run_name="__main__")
 """
 
 
@@ -52,17 +58,51 @@ class Cluster:
 
     def install(self, objects: Objects) -> None:
         """Start the pods that are not running yet, and wait until all of them respond."""
-        for manifest in objects.values():
-            if manifest["kind"] == "Secret" and manifest["metadata"]["name"] not in self.secrets:
-                data = {name: base64.b64decode(value) for name, value in manifest["data"].items()}
-                self.secrets[manifest["metadata"]["name"]] = data
         if not self.ports:
+            assert self.run_hook(objects) == ""
             self.tls.load_verify_locations(cadata=self.secrets["caveau-tls"]["ca.crt"].decode())
         for number in range(len(self.ports), objects["StatefulSet/caveau"]["spec"]["replicas"]):
             self.ports.append(free_port())
             self.start(objects, number)
         for port in self.ports:
             self.until(lambda port=port: self.ask(port, "GET", "sys/seal-status")[0] == 200)
+
+    def command(self, *arguments: str) -> tuple[list[str], dict[str, str]]:
+        """Return the command and the environment of a container that has a service account."""
+        account = self.directory / "account"
+        if not account.exists():
+            account.mkdir()
+            (account / "ca.crt").write_text(self.api.ca)
+            (account / "token").write_text(self.api.token("secrets", "caveau"))
+            (account / "namespace").write_text("secrets")
+        host, _, port = self.api.address.removeprefix("https://").partition(":")
+        variables = clean_environment(self.directory) | {
+            "KUBERNETES_SERVICE_HOST": host,
+            "KUBERNETES_SERVICE_PORT": port,
+        }
+        return [sys.executable, "-c", ENTRY_POINT, str(account), *arguments], variables
+
+    def run_hook(self, objects: Objects) -> str:
+        """Run the hook that creates the Secrets, and return its error message."""
+        argv, variables = self.command(json.dumps(hook(objects)))
+        result = subprocess.run(argv, env=variables, cwd=self.directory, capture_output=True, text=True, check=False)
+        for path, secret in self.api.documents.items():
+            if secret["kind"] == "Secret":
+                self.secrets[Path(path).name] = {
+                    name: base64.b64decode(value) for name, value in secret["data"].items()
+                }
+        assert bool(result.returncode) == bool(result.stderr)
+        return result.stderr
+
+    def replace_pod(self, objects: Objects, *, loses_data: bool) -> None:
+        """Kill the only pod, and wait until its successor responds."""
+        process = self.processes.pop()
+        process.kill()
+        process.wait()
+        if loses_data:
+            shutil.rmtree(self.directory / "0" / "data")
+        self.start(objects, 0)
+        self.install(objects)
 
     def start(self, objects: Objects, number: int) -> None:
         """Start one pod as a process, with its volumes, addresses and service account mapped to local ones."""
@@ -71,7 +111,7 @@ class Cluster:
         local_paths = {}  # Local paths, by mount path in the pod.
         for mount in container["volumeMounts"]:
             local_paths[mount["mountPath"]] = path = home / mount["name"]
-            path.mkdir(parents=True)
+            path.mkdir(parents=True, exist_ok=True)
             (volume,) = [candidate for candidate in spec["volumes"] if candidate["name"] == mount["name"]] or [{}]
             for file, content in self.secrets.get(volume.get("secret", {}).get("secretName"), {}).items():
                 (path / file).write_bytes(content)
@@ -82,6 +122,8 @@ class Cluster:
             )
             text = text.replace('"caveau-internal"', '"127.0.0.1"').replace("0.0.0.0:8200", f"127.0.0.1:{port}")
             text = text.replace(f"{name}.caveau-internal.secrets.svc:8201", f"127.0.0.1:{port + 1}")
+            text = text.replace(', local_mount_point = "/backups"', "")
+            text = text.replace("https://kubernetes.default.svc", self.api.address)
             longest_first = "|".join(sorted(local_paths, key=len, reverse=True))
             return re.sub(rf"(?<![\w-])({longest_first})(?![\w-])", lambda match: str(local_paths[match[1]]), text)
 
@@ -95,17 +137,11 @@ class Cluster:
                 continue
             value = variable.get("value") or fields[variable["valueFrom"]["fieldRef"]["fieldPath"]]
             variables[variable["name"]] = localize(re.sub(r"\$\((\w+)\)", lambda match: variables[match[1]], value))
-        account = home / "account"
-        account.mkdir()
-        (account / "ca.crt").write_text(self.api.ca)
-        (account / "token").write_text(self.api.token("secrets", "caveau"))
-        host, _, api_port = self.api.address.removeprefix("https://").partition(":")
-        variables |= {"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": api_port}
+        argv, inherited = self.command(*map(localize, container["args"]))
         self.api.pods[f"secrets/{name}"] = {}
         with (home / "log").open("wb") as log:
             process = subprocess.Popen(
-                [sys.executable, "-c", ENTRY_POINT, str(account), *map(localize, container["args"])],
-                env=clean_environment(home) | variables, cwd=home, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
+                argv, env=inherited | variables, cwd=home, stdout=log, stderr=log, stdin=subprocess.DEVNULL,
             )  # fmt: skip
         self.processes.append(process)
         self.stack.callback(process.wait)
@@ -116,8 +152,9 @@ class Cluster:
         if port not in self.connections:
             self.connections[port] = http.client.HTTPSConnection("127.0.0.1", port, timeout=60, context=self.tls)
         connection = self.connections[port]
+        content = body if isinstance(body, bytes) else json.dumps(body)
         try:
-            connection.request(method, f"/v1/{path}", json.dumps(body), {"X-Vault-Token": token})
+            connection.request(method, f"/v1/{path}", content, {"X-Vault-Token": token})
             with connection.getresponse() as response:
                 return response.status, json.loads(response.read() or b"{}")
         except (OSError, http.client.HTTPException):
@@ -158,6 +195,7 @@ def api() -> Iterator[Api]:
 @pytest.fixture
 def cluster(api, tmp_path) -> Iterator[Cluster]:
     api.pods.clear()
+    api.documents.clear()
     with contextlib.ExitStack() as stack:
         nodes = Cluster(tmp_path, api, stack)
         yield nodes
@@ -204,6 +242,83 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     )
     # Requests still arrive here until Kubernetes has updated the active node's Service.
     assert cluster.ask(cluster.ports[terminating], "POST", "kv/a", {"x": "z"}, token)[0] == 204
+
+
+def test_the_hook_neither_replaces_a_key_nor_hides_its_loss(cluster, api):
+    objects = render(SETUP)
+    assert cluster.run_hook(objects) == ""
+    created = dict(cluster.secrets)
+    assert cluster.run_hook(objects) == ""
+    assert cluster.secrets == created
+    assert api.documents.pop("secrets/secrets/caveau-keys")["immutable"] is True
+    api.documents[RECORD] = {"kind": "ConfigMap"}
+    assert "caveau-keys is missing" in cluster.run_hook(objects)
+    assert "secrets/secrets/caveau-keys" not in api.documents
+
+
+def test_a_pod_that_initializes_itself_again_reports_the_loss_until_it_is_acknowledged(cluster, api):
+    cluster.install(render({}))
+    cluster.until(lambda: RECORD in api.documents)
+    (port,), recorded = cluster.ports, api.documents[RECORD]["data"]
+
+    def reports_loss() -> bool:
+        return "caveau-initialized" in str(cluster.ask(port, "GET", "sys/problems", token=token))
+
+    cluster.replace_pod(render({}), loses_data=True)
+    token = cluster.log_in()
+    cluster.until(reports_loss)
+    assert api.documents[RECORD]["data"] == recorded
+    assert cluster.ask(port, "DELETE", "sys/storage/lost-writes", token=token)[0] == 204
+    cluster.until(lambda: api.documents[RECORD]["data"] != recorded)
+    assert not reports_loss()
+
+
+def test_the_setup_waits_for_a_snapshot_or_a_fresh_start_after_a_loss(cluster, api):
+    cluster.install(render(SETUP))
+    (port,), token = cluster.ports, cluster.log_in()
+    assert cluster.ask(port, "GET", "auth/kubernetes/config", token=token)[0] == 200
+    assert cluster.ask(port, "POST", "secret/data/a", {"data": {"x": "y"}}, token)[0] == 200
+    nonce = cluster.ask(port, "PUT", "sys/generate-root/attempt", {}, token)[1]["nonce"]
+    share = {"nonce": nonce, "key": cluster.secrets["caveau-keys"]["recovery.key"].decode()}
+    assert cluster.ask(port, "PUT", "sys/generate-root/update", share, token)[1]["complete"]
+    cluster.until(lambda: RECORD in api.documents and list(cluster.directory.glob("0/backups/snapshots/*.snap")))
+    schedule = "sys/storage/raft/snapshot-auto/config/daily"
+    assert cluster.ask(port, "POST", schedule, {"retain": 99}, token)[0] < 300
+    cluster.connections[port].request("GET", "/v1/sys/storage/raft/snapshot", headers={"X-Vault-Token": token})
+    snapshot = cluster.connections[port].getresponse().read()
+
+    exposed = render(SETUP | {"ingress": {"enabled": True, "host": "caveau.localhost"}})
+    cluster.replace_pod(exposed, loses_data=True)
+    assert cluster.ask(port, "GET", "sys/health")[0] == 501
+    assert cluster.ask(port, "PUT", "sys/init", {})[0] == 503
+    assert cluster.ask(port, "PUT", "sys/storage/raft/snapshot-force", snapshot)[0] == 204
+    cluster.until(
+        lambda: "https://caveau.localhost" in str(cluster.ask(port, "GET", "sys/config/address", token=token))
+    )
+    assert cluster.ask(port, "GET", "secret/data/a", token=token)[1]["data"]["data"] == {"x": "y"}
+    assert cluster.ask(port, "GET", schedule, token=token)[1]["data"]["retain"] == 99
+
+    cluster.replace_pod(exposed, loses_data=True)
+    del api.documents[RECORD]
+    token = cluster.log_in()
+    cluster.until(lambda: RECORD in api.documents)
+    assert cluster.ask(port, "GET", "secret/data/a", token=token)[0] == 404
+    assert "lost_writes" not in str(cluster.ask(port, "GET", "sys/problems", token=token)[1]["data"])
+
+
+def test_the_setup_of_three_pods_creates_one_cluster(cluster):
+    cluster.install(render(SETUP | {"replicas": 3}))
+    token = cluster.log_in()
+    for port in cluster.ports:
+        cluster.until(lambda port=port: cluster.ask(port, "GET", "secret/config", token=token)[0] == 200)
+
+
+def test_the_first_pod_does_not_initialize_next_to_a_cluster_without_a_record(cluster, api):
+    objects = render(SETUP | {"replicas": 3})
+    objects["StatefulSet/caveau"]["spec"]["replicas"] = 1
+    api.pods["secrets/caveau-2"] = {"vault-initialized": "true"}
+    cluster.install(objects)
+    assert cluster.ask(cluster.ports[0], "GET", "sys/health")[0] == 501
 
 
 def test_a_server_on_postgresql_grows_to_three_pods_and_survives_the_loss_of_the_active_one(cluster, postgresql):

@@ -12,7 +12,7 @@ from caveau.agent.load import load
 from caveau.server.cluster.settings import Settings
 from caveau.tests.support.kubernetes_schemas import validation_errors, versions
 
-from .rendered import CHART, HelmError, config, environment, lint, notes, pod, render
+from .rendered import CHART, HelmError, config, environment, hook, lint, notes, pod, render
 
 pytestmark = pytest.mark.peer
 
@@ -287,7 +287,7 @@ def test_the_injector_uses_the_certificate_and_the_image_of_the_server():
     variables = {item["name"]: item for item in container["env"]}
     assert variables["AGENT_INJECT_VAULT_ADDR"]["value"] == "https://caveau.secrets.svc:8200"
     secret = variables["AGENT_INJECT_VAULT_CACERT_BYTES"]["valueFrom"]["secretKeyRef"]
-    assert secret["key"] in objects[f"Secret/{secret['name']}"]["data"]
+    assert secret == {"name": hook(objects)["tls"], "key": "ca.crt"}
     assert variables["AGENT_INJECT_VAULT_IMAGE"]["value"] == pod(objects)[1]["image"]
     objects = render({"injector": {"enabled": True, "agentImage": {"repository": "hashicorp/vault", "tag": "1.20.1"}}})
     (container,) = objects["Deployment/caveau-agent-injector"]["spec"]["template"]["spec"]["containers"]

@@ -69,7 +69,7 @@ listener "tcp" {
 }
 
 api_addr = {{ include "caveau.address" . | quote }}
-{{- if eq (toString .Values.ui.enabled) "true" }}
+{{- if or (eq (toString .Values.ui.enabled) "true") (include "caveau.setup" .) }}
 ui = true
 {{- end }}
 {{- if include "caveau.registers" . }}
@@ -82,7 +82,10 @@ seal "static" {
   current_key_id = "chart"
   current_key    = "file:///run/caveau/unseal.key"
 }
-{{- if not $several }}
+{{- if include "caveau.setup" . }}
+
+{{ include "caveau.setupRequests" . }}
+{{- else if not $several }}
 
 initialize "first" {
   request "policy" {

@@ -186,7 +186,7 @@ certificate settings change, because the server could not decrypt its data with 
 */}}
 {{- define "caveau.createsKeys" -}}
 {{- $kept := lookup "v1" "Secret" (include "caveau.namespace" .) (include "caveau.named" (list . "-keys")) -}}
-{{- $new := and .Release.IsInstall (ne (include "caveau.createsCertificate" .) "") -}}
+{{- $new := and .Release.IsInstall (ne (or (include "caveau.createsCertificate" .) (include "caveau.setup" .)) "") -}}
 {{- $generate := ternary (or (ne (len $kept) 0) $new) .Values.seal.generate (kindIs "invalid" .Values.seal.generate) -}}
 {{- if and $generate (has (include "caveau.mode" .) (list "ha" "standalone")) (not .Values.seal.secretName) (not (include "caveau.given" .)) }}true{{ end }}
 {{- end }}
@@ -261,6 +261,7 @@ httpGet:
 {{- end }}
 
 {{- define "caveau.check" -}}
+{{- include "caveau.checkSetup" . }}
 {{- if and (eq (include "caveau.scheme" .) "http") (not .Values.tls.enabled) (not .Values.tls.allowClearText) (not .Values.global.tlsDisable) (not (include "caveau.given" .)) (ne (include "caveau.mode" .) "dev") }}
 {{- fail "without TLS tokens and secrets can be read on the way: set tls.allowClearText=true if something else encrypts" }}
 {{- end }}

@@ -33,6 +33,27 @@
 {{- end }}
 - name: HOME
   value: /tmp
+{{- if ne (toString $server.service.enabled) "false" }}
+- name: CAVEAU_SERVICE_ADDR
+  value: {{ $scheme }}://{{ include "caveau.host" . }}:{{ include "caveau.port" . }}
+{{- end }}
+{{- with include "caveau.record" . }}
+- name: CAVEAU_CHART_RECORD
+  value: {{ . }}
+{{- end }}
+{{- if include "caveau.setup" . }}
+- name: CAVEAU_CHART_PODS
+  value: {{ range until (int (include "caveau.replicas" .)) }}{{ include "caveau.fullname" $ }}-{{ . }} {{ end }}
+{{- with $secret := (.Values.setup.s3).secretName }}
+{{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+- name: {{ . }}
+  valueFrom:
+    secretKeyRef:
+      name: {{ quote $secret }}
+      key: {{ . }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- with (.Values.notify).secretName }}
 {{- $secret := . }}
 {{- range $name, $key := dict "CAVEAU_NOTIFY_URLS" "urls" "CAVEAU_HEARTBEAT_URL" "heartbeat_url" }}
@@ -73,8 +94,9 @@
 {{- if include "caveau.certificate" . }}
 - name: VAULT_TLS_SERVER_NAME
   value: {{ include "caveau.certified" . | quote }}
-- name: {{ if .Values.tls.caKey }}VAULT_CACERT{{ else }}VAULT_CAPATH{{ end }}
-  value: /etc/caveau-tls/{{ .Values.tls.caKey }}
+{{- $caKey := default (and (include "caveau.createsCertificate" .) "ca.crt") .Values.tls.caKey }}
+- name: {{ if $caKey }}VAULT_CACERT{{ else }}VAULT_CAPATH{{ end }}
+  value: /etc/caveau-tls/{{ $caKey }}
 {{- end }}
 {{- end }}
 

@@ -29,7 +29,7 @@ type: kubernetes.io/service-account-token
 {{- end }}
 {{- if include "caveau.registers" . }}
 ---
-# Each node labels its own pod. The role can modify only these pods.
+# Each node labels its own pod. The role can modify only these pods, and the record of the initialization.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -42,6 +42,12 @@ rules:
       {{- range until (int (include "caveau.replicas" .)) }}
       - {{ include "caveau.fullname" $ }}-{{ . }}
       {{- end }}
+  {{- with include "caveau.record" . }}
+  - apiGroups: [""]
+    resources: [configmaps]
+    verbs: [get, create, patch]
+    resourceNames: [{{ . }}]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

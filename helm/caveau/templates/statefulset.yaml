@@ -5,6 +5,8 @@
 {{- $certificate := include "caveau.certificate" . }}
 {{- $keys := ternary "" (include "caveau.keys" .) (or (ne $given "") (eq $mode "dev")) }}
 {{- $claims := include "caveau.claims" . }}
+{{- $setup := include "caveau.setup" . }}
+{{- $checksum := or $server.includeConfigAnnotation (and (eq $server.updateStrategyType "RollingUpdate") (ne $mode "dev")) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,7 +32,7 @@ spec:
         {{- $labels := merge (dict "component" "server") (default dict $server.extraLabels) .Values.podLabels }}
         {{- include "caveau.labels" . | nindent 8 }}
         {{- toYaml $labels | nindent 8 }}
-      {{- if or .Values.podAnnotations $server.annotations $server.includeConfigAnnotation }}
+      {{- if or .Values.podAnnotations $server.annotations $checksum }}
       annotations:
         {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
@@ -38,7 +40,7 @@ spec:
         {{- with $server.annotations }}
         {{- include "caveau.yaml" (list $ .) | nindent 8 }}
         {{- end }}
-        {{- if $server.includeConfigAnnotation }}
+        {{- if $checksum }}
         vault.hashicorp.com/config-checksum: {{ include "caveau.config" . | sha256sum }}
         {{- end }}
       {{- end }}
@@ -97,10 +99,10 @@ spec:
               sed {{ range list "HOST_IP" "POD_IP" "HOSTNAME" "API_ADDR" "TRANSIT_ADDR" "RAFT_ADDR" }}-e "s|{{ . }}|${{ "{" }}{{ . }}:-{{ . }}}|g" {{ end }}/etc/caveau/caveau.hcl >/tmp/caveau.hcl
               exec caveau server -config=/tmp/caveau.hcl{{ with $server.extraArgs }} {{ trim . }}{{ end }}
               {{- else }}
-              exec caveau server -config=/etc/caveau{{ with $server.extraArgs }} {{ trim . }}{{ end }}
+              exec caveau server -config=/etc/caveau{{ if $setup }} -chart-setup=/run/caveau{{ end }}{{ with $server.extraArgs }} {{ trim . }}{{ end }}
               {{- end }}
           {{- else }}
-          args: ["server", "-config=/etc/caveau"]
+          args: ["server", "-config=/etc/caveau"{{ if $setup }}, "-chart-setup=/run/caveau"{{ end }}]
           {{- end }}
           env:
             {{- range fromYamlArray (include "caveau.environment" .) }}
@@ -175,6 +177,10 @@ spec:
             {{- end }}
             - name: tmp
               mountPath: /tmp
+            {{- if $setup }}
+            - name: backups
+              mountPath: /backups
+            {{- end }}
             {{- if $keys }}
             - name: seal
               mountPath: /run/caveau
@@ -263,7 +269,7 @@ spec:
       affinity:
         {{- include "caveau.yaml" (list $ .) | nindent 8 }}
       {{- end }}
-  {{- if and (ne $mode "dev") (or $claims $server.auditStorage.enabled) }}
+  {{- if and (ne $mode "dev") (or $claims $setup $server.auditStorage.enabled) }}
   volumeClaimTemplates:
     {{- if $claims }}
     {{- $today := .Values.storage }}
@@ -272,6 +278,11 @@ spec:
     {{- end }}
     {{- if $server.auditStorage.enabled }}
     {{- include "caveau.claim" (list . "audit" $server.auditStorage) | nindent 4 }}
+    {{- end }}
+    {{- if $setup }}
+    {{- $backups := default dict .Values.setup.backups }}
+    {{- $class := coalesce $backups.className $server.dataStorage.storageClass .Values.storage.className }}
+    {{- include "caveau.claim" (list . "backups" (dict "size" (default "10Gi" $backups.size) "storageClass" $class)) | nindent 4 }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -74,10 +74,9 @@ class LostWrites:
             with suppress(StoreError):
                 await self._store(alarm)
 
-    async def raise_alarm(self, now: float) -> None:
+    async def raise_alarm(self, now: float, details: str = "Single entries may be missing or of any age.") -> None:
         """Raise the alarm for a loss that the running server has found. Raises StoreError."""
         revoke_tokens = bool(self._alarm and self._alarm.revoke_tokens)
-        details = "Single entries may be missing or of any age."
         await self._raise(Alarm(rfc3339(int(now)), revoke_tokens, data_time=details))
 
     async def report_newer_snapshot(self, now: float, details: str, meta: Mapping[str, Any]) -> None:

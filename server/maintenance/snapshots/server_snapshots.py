@@ -346,7 +346,8 @@ class ServerSnapshots:
         """
         if await self._seal.initialized():
             raise Sealed
-        await self._seal.check_clients_may_initialize()
+        if not self._seal.accepts_snapshot:
+            await self._seal.check_clients_may_initialize()
 
 
 async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:

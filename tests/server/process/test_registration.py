@@ -109,10 +109,12 @@ def test_the_pod_is_named_in_the_configuration_or_by_the_environment(tmp_path):
     assert config.registration == RegistrationConfig(namespace="d", pod_name="c")
 
 
-@pytest.mark.parametrize("limit", ["_REQUEST_TIMEOUT_SECONDS", "_DEREGISTER_TIMEOUT_SECONDS"])
+@pytest.mark.parametrize(
+    "limit", ["kubernetes.api._REQUEST_TIMEOUT_SECONDS", "registration._DEREGISTER_TIMEOUT_SECONDS"]
+)
 async def test_an_api_server_timeout_is_logged(api, caplog, monkeypatch, limit):
     registered = Registration(Server().core, RegistrationConfig(pod_name="caveau-0"))
     await registered._update()
-    monkeypatch.setattr(registration, limit, 0)
+    monkeypatch.setattr(f"caveau.server.process.{limit}", 0)
     await registered.deregister()
     assert "request timed out" in caplog.text

@@ -1,0 +1,1 @@
+"""What a server from the Helm chart does in its pod."""
