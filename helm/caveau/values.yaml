@@ -225,7 +225,8 @@ server:
   terminationGracePeriodSeconds: null
 
   podManagementPolicy: Parallel
-  updateStrategyType: OnDelete
+  # If empty: RollingUpdate with setup.enabled, and otherwise OnDelete.
+  updateStrategyType: ""
   # Annotate pods with a hash of the configuration, to show which still need a restart. RollingUpdate implies it.
   includeConfigAnnotation: false
   resources: {}

@@ -171,7 +171,7 @@ def test_pod_has_minimal_privileges(values):
     spec = objects["StatefulSet/caveau"]["spec"]
     settings, container = pod(objects)
     user = int(re.findall(r"caveau:x:(\d+):\d+:", (ROOT / "Dockerfile").read_text())[-1])
-    assert spec["updateStrategy"] == {"type": "OnDelete"}  # a new pod is sealed
+    assert spec["updateStrategy"] == {"type": "RollingUpdate" if "setup" in values else "OnDelete"}
     assert settings["securityContext"]["runAsNonRoot"] is True
     assert (settings["securityContext"]["runAsUser"], settings["securityContext"]["fsGroup"]) == (user, user)
     pre_stop_seconds = int(container["lifecycle"]["preStop"]["exec"]["command"][1])

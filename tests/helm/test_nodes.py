@@ -319,6 +319,7 @@ def test_the_first_pod_does_not_initialize_next_to_a_cluster_without_a_record(cl
     api.pods["secrets/caveau-2"] = {"vault-initialized": "true"}
     cluster.install(objects)
     assert cluster.ask(cluster.ports[0], "GET", "sys/health")[0] == 501
+    assert cluster.ask(cluster.ports[0], "PUT", "sys/storage/raft/snapshot-force", b"")[0] == 503
 
 
 def test_a_server_on_postgresql_grows_to_three_pods_and_survives_the_loss_of_the_active_one(cluster, postgresql):

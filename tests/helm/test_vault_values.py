@@ -287,7 +287,7 @@ def test_the_injector_uses_the_certificate_and_the_image_of_the_server():
     variables = {item["name"]: item for item in container["env"]}
     assert variables["AGENT_INJECT_VAULT_ADDR"]["value"] == "https://caveau.secrets.svc:8200"
     secret = variables["AGENT_INJECT_VAULT_CACERT_BYTES"]["valueFrom"]["secretKeyRef"]
-    assert secret == {"name": hook(objects)["tls"], "key": "ca.crt"}
+    assert secret == {"name": hook(objects)["tls"], "key": "ca.crt", "optional": False}
     assert variables["AGENT_INJECT_VAULT_IMAGE"]["value"] == pod(objects)[1]["image"]
     objects = render({"injector": {"enabled": True, "agentImage": {"repository": "hashicorp/vault", "tag": "1.20.1"}}})
     (container,) = objects["Deployment/caveau-agent-injector"]["spec"]["template"]["spec"]["containers"]

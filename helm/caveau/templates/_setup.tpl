@@ -3,6 +3,11 @@
 {{- if (.Values.setup).enabled }}true{{ end }}
 {{- end }}
 
+{{/* Without the setup, a new pod may start sealed, so the operator decides when to replace each one. */}}
+{{- define "caveau.updateStrategy" -}}
+{{- default (ternary "OnDelete" "RollingUpdate" (empty (include "caveau.setup" .))) .Values.server.updateStrategyType }}
+{{- end }}
+
 {{/* The ConfigMap in which the server records that it is initialized. Empty if it keeps no record. */}}
 {{- define "caveau.record" -}}
 {{- $durable := or (include "caveau.claims" .) (include "caveau.databaseSecret" .) }}

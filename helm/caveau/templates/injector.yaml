@@ -83,7 +83,7 @@ spec:
                 secretKeyRef:
                   name: {{ $own }}
                   key: {{ default "ca.crt" .Values.tls.caKey }}
-                  optional: true
+                  optional: {{ empty (include "caveau.createsCertificate" $) }}
             {{- end }}
             - name: AGENT_INJECT_VAULT_AUTH_PATH
               value: {{ $injector.authPath }}

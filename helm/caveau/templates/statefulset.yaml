@@ -6,7 +6,7 @@
 {{- $keys := ternary "" (include "caveau.keys" .) (or (ne $given "") (eq $mode "dev")) }}
 {{- $claims := include "caveau.claims" . }}
 {{- $setup := include "caveau.setup" . }}
-{{- $checksum := or $server.includeConfigAnnotation (and (eq $server.updateStrategyType "RollingUpdate") (ne $mode "dev")) }}
+{{- $checksum := or $server.includeConfigAnnotation (and (eq (include "caveau.updateStrategy" .) "RollingUpdate") (ne $mode "dev")) }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -16,9 +16,8 @@ spec:
   serviceName: {{ include "caveau.internal" . }}
   # Pods start in parallel, because none becomes ready until there is a quorum.
   podManagementPolicy: {{ $server.podManagementPolicy }}
-  # A new pod may start sealed, so the operator decides when to replace each one: kubectl delete pod, then unseal.
   updateStrategy:
-    type: {{ $server.updateStrategyType }}
+    type: {{ include "caveau.updateStrategy" . }}
   {{- with $server.persistentVolumeClaimRetentionPolicy }}
   persistentVolumeClaimRetentionPolicy:
     {{- toYaml . | nindent 4 }}

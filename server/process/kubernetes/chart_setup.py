@@ -39,13 +39,12 @@ class ChartSetup:
         self._pod = os.environ.get("VAULT_K8S_POD_NAME", "")
         self._pods = os.environ.get("CAVEAU_CHART_PODS", "").split()
         self._to_repeat = core.config.initialize_again
-        self._reports_loss = False
         self._digests = {
             request.path: hashlib.sha256(orjson.dumps(request.fields, option=orjson.OPT_SORT_KEYS)).hexdigest()
             for request in core.config.first_requests
             if request.block == _VALUES_BLOCK
         }
-        core.seal.initializes_itself = core.seal.accepts_snapshot = True
+        core.seal.initializes_itself = True
 
     async def start(self) -> None:
         """Make the first attempt before the pod can become ready. ``run`` repeats it, and reports a failure."""
@@ -78,7 +77,8 @@ class ChartSetup:
         return any(pod and pod["metadata"].get("labels", {}).get("vault-initialized") == "true" for pod in pods)
 
     def _report_loss(self) -> None:
-        if not self._reports_loss:
+        """Only now may a client restore without a token. On a pod that should join, that would split the cluster."""
+        if not self._core.seal.accepts_snapshot:
             detail = f"this pod has no data, but the ConfigMap {self._record.name} shows that there was a server"
             advice = (
                 "Restore a snapshot, as described in docs/helm.md. To start again without the data, run: "
@@ -86,11 +86,11 @@ class ChartSetup:
             )
             self._core.seal.barrier.health.report("lost_writes", self._pod, detail, advice=advice)
             _log.error("%s. %s", detail, advice)
-            self._reports_loss = True
+            self._core.seal.accepts_snapshot = True
 
     def _clear_loss(self) -> None:
         self._core.seal.barrier.health.clear("lost_writes", self._pod)
-        self._reports_loss = False
+        self._core.seal.accepts_snapshot = False
 
     async def _run_due_requests(self) -> None:
         """Settings that an administrator has changed through the API stay until their values change."""

@@ -10,7 +10,7 @@ from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
 from caveau.tests.auth.test_kubernetes_renewal import GET_ACCOUNTS, WEB
 from caveau.tests.helm.rendered import ROOT, environment
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
-from caveau.tests.support.released import V0_2
+from caveau.tests.support.released import V0_2, V0_6
 from caveau.tests.support.tools import require
 
 from .comparison import compared_with
@@ -85,3 +85,25 @@ def test_helm_test_passes_if_a_pod_is_sealed(release, api, helm_test_passes):
     with caveau_server_sealed() as sealed:
         assert helm_test_passes(sealed.address, api.server.address)
         assert helm_test_passes(f"http://{REFUSING_ADDRESS}", sealed.address)
+
+
+@pytest.fixture
+def helm_template(release, request):
+    require("helm")
+    root = ROOT if release.is_current else request.getfixturevalue("releases")[release.name] / "caveau"
+    return lambda *flags: subprocess.check_output(["helm", "template", "caveau", root / "helm/caveau", *flags])
+
+
+@pytest.mark.peer
+@compared_with(V0_6)
+def test_a_second_rendering_has_no_other_unseal_key(release, helm_template):
+    first, second = helm_template(), helm_template()
+    with release.fixed():
+        assert first == second
+
+
+@pytest.mark.peer
+@compared_with(V0_6)
+def test_a_rendering_for_your_own_secrets_needs_no_hook(release, helm_template):
+    flags = "--skip-tests", "--set=tls.secretName=certificate,seal.secretName=keys"
+    assert helm_template(*flags) == helm_template(*flags, "--no-hooks")
