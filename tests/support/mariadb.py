@@ -45,8 +45,8 @@ class MariaDb:
 
 
 @contextlib.contextmanager
-def mariadb() -> Iterator[MariaDb]:
-    """Run a server."""
+def mariadb(*arguments: str) -> Iterator[MariaDb]:
+    """Run a server, with additional command-line arguments."""
     binary = find("mysqld")
     is_mysql = Path(binary).resolve().name == "mysqld"  # MariaDB installs it as a symlink.
     install = binary if is_mysql else find("mariadb-install-db")
@@ -69,7 +69,7 @@ def mariadb() -> Iterator[MariaDb]:
         log = home / "log"
         with log.open("wb") as out:
             process = subprocess.Popen(
-                [binary, "--no-defaults", *options, f"--port={server.port}", "--bind-address=127.0.0.1",
+                [binary, "--no-defaults", *options, *arguments, f"--port={server.port}", "--bind-address=127.0.0.1",
                  f"--socket={home}/socket", f"--pid-file={home}/pid", f"--init-file={home}/init.sql",
                  f"--ssl-ca={server.authority.pem}", f"--ssl-cert={server_cert.cert}", f"--ssl-key={server_cert.key}",
                  "--skip-name-resolve", "--innodb-buffer-pool-size=16M", "--innodb-flush-log-at-trx-commit=0"],

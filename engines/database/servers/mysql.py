@@ -190,8 +190,13 @@ class MySql(BlockingServer):
         await self._close_sessions(username)
 
     async def _sessions(self, username: str) -> Sequence[Any]:
-        query = f"SELECT id FROM information_schema.processlist WHERE user = BINARY {sql_quote(username, chr(39))}"  # noqa: S608
-        return await self._run([query])
+        user = f"BINARY {sql_quote(username, chr(39))}"
+        listed = f"SELECT id FROM information_schema.processlist WHERE user = {user}"  # noqa: S608
+        # The process list attributes a session to the definer of the routine that it is running.
+        threads = f"SELECT processlist_id FROM performance_schema.threads WHERE processlist_user = {user}"  # noqa: S608
+        with suppress(Refused):
+            return await self._run([f"{listed} UNION {threads}"])
+        return await self._run([listed])
 
     async def _close_sessions(self, username: str) -> None:
         with suppress(DatabaseFailed):

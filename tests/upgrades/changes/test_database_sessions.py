@@ -1,13 +1,18 @@
 """A holder keeps neither a session nor a login in a database, and connection pools survive the end of a lease."""
 
+import asyncio
 import contextlib
+from concurrent.futures import ThreadPoolExecutor
 
+import asyncpg
 import pymysql
 import pytest
 import redis
+from caveau.tests.engines.database.servers.test_postgresql_revocation import CLOSED
 from caveau.tests.support.databases import redis_server
 from caveau.tests.support.mariadb import mariadb
 from caveau.tests.support.released import V0_6
+from caveau.tests.support.waiting import until
 
 from .comparison import compared_with
 
@@ -17,7 +22,7 @@ CREATE = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'"
 
 @pytest.fixture(scope="module")
 def mysql():
-    with mariadb() as server:
+    with mariadb("--performance-schema=ON") as server:
         with connect(server, server.settings) as admin:
             admin.query("CREATE USER limited IDENTIFIED BY 'first'")
             admin.query("GRANT CREATE USER ON *.* TO limited")
@@ -61,6 +66,56 @@ def test_only_offboarding_or_the_option_closes_a_mysql_session(release, api, mys
         for session in others:
             with release.fixed():
                 assert not is_open(session)
+
+
+def test_a_mysql_session_cannot_hide_in_a_routine_of_another_user(release, api, mysql):
+    grant = "GRANT EXECUTE ON shop.* TO '{{name}}'@'%'"
+    ann = configure(api, "mysql", mysql.settings, creation_statements=f"{CREATE}; {grant}")
+    with connect(mysql, api.read("database/creds/app", ann["client_token"])) as session:
+        with ThreadPoolExecutor() as pool, mysql.connect() as admin:
+            admin.query("CREATE DATABASE IF NOT EXISTS shop")
+            admin.query("CREATE PROCEDURE IF NOT EXISTS shop.slow() DO GET_LOCK('slow', 600)")
+            admin.query("CALL shop.slow()")
+            pool.submit(session.query, "CALL shop.slow()")
+            until(lambda: admin.query("SELECT 1 FROM information_schema.processlist WHERE state = 'User lock'"))
+            api.write(f"identity/entity/id/{ann['entity_id']}/offboard")
+        with release.fixed():
+            assert not is_open(session)
+
+
+def test_only_offboarding_or_a_lifted_row_policy_closes_a_postgresql_session(release, api, postgresql):
+    group = database = postgresql.create_database()
+    postgresql.psql(
+        f"""CREATE ROLE {group}; CREATE TABLE pay AS VALUES (1), (2); GRANT SELECT ON pay TO {group};
+        ALTER TABLE pay ENABLE ROW LEVEL SECURITY; CREATE POLICY everyone ON pay USING (true);
+        CREATE POLICY hidden ON pay AS RESTRICTIVE TO {group} USING (column1 = 1)""",
+        database,
+    )
+    create = """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' IN ROLE """ + group
+    ann = configure(api, "postgresql", {"connection_url": postgresql.url(database)}, creation_statements=create)
+
+    async def rows_after(action, user, role):
+        session = await asyncpg.connect(postgresql.url(database, user.data["username"], user.data["password"]))
+        try:
+            await session.execute(f"SET ROLE {role}")
+            assert (await asyncio.to_thread(action)).ok
+            return len(await session.fetch("TABLE pay"))
+        except CLOSED:
+            return 0
+        finally:
+            session.terminate()
+
+    pooled, held, restricted = (
+        api.require("GET", "database/creds/app", token=token) for token in (*[ann["client_token"]] * 2, None)
+    )
+    assert asyncio.run(rows_after(lambda: revoke(api, pooled), pooled, group)) == 1
+    rows = asyncio.run(rows_after(lambda: api.write(f"identity/entity/id/{ann['entity_id']}/offboard"), held, group))
+    with release.fixed():
+        assert rows == 0
+    postgresql.psql("GRANT SELECT ON pay TO PUBLIC", database)
+    rows = asyncio.run(rows_after(lambda: revoke(api, restricted), restricted, "NONE"))
+    with release.fixed():
+        assert rows < 2
 
 
 def test_a_limited_mysql_root_user_revokes_on_a_full_server_and_reports_the_sessions(release, api, mysql):
