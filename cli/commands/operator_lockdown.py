@@ -12,6 +12,7 @@ from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
+from .identity_output import printable
 
 PATH = "sys/lockdown"
 EFFECTS = (
@@ -23,6 +24,10 @@ _SEAL_KEY_ADVICE = (
     "This server uses auto-unseal, and its seal key is going to encrypt the new keys. If that key has leaked, first "
     "replace it on every node, as described in docs/seal.md. Then, or if it has not leaked, add -seal-key-is-safe.\n\n"
     'For a server from "caveau setup", run "caveau setup -lockdown" instead, which replaces that key too.'
+)
+_NODES_ADVICE = (
+    "The following standbys are going to receive the new keys, and the old keys may have let an attacker add one. If "
+    "one of them is not yours, press Ctrl-C and remove it first."
 )
 _UNCONFIRMED = (
     "The lockdown is NOT confirmed. Keep both the old and the new shares. It is complete if the new root token works "
@@ -36,10 +41,14 @@ def lockdown(run: Invocation) -> int:
         if run.flags.get_bool("tasks"):
             return run.echo(tasks)
         seal = run.client.request_data("GET", "sys/seal-status")
+        nodes = run.client.request_data("GET", PATH)["other_nodes"]
     if seal["recovery_seal"] and not run.flags.get_bool("seal-key-is-safe"):
         raise CommandError(terminal.wrap(_SEAL_KEY_ADVICE), 1)
     label = "Recovery Key" if seal["recovery_seal"] else "Unseal Key"
     print(terminal.wrap(f"This replaces the {label.lower()}s, the root key and the encryption key. {EFFECTS}") + "\n")
+    if nodes:
+        names = "".join(f"  {printable(node['node_id'])} {printable(node['address'])}\n" for node in nodes)
+        print(f"{terminal.wrap(_NODES_ADVICE)}\n\n{names}", flush=True)
     count, threshold = run.flags.get_int("key-shares") or seal["n"], run.flags.get_int("key-threshold") or seal["t"]
     with run.on_error("Error starting the lockdown"):
         started = start(run.client, _read_shares(run, f"Current {label}", seal["t"]), count, threshold)

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import shlex
 import tempfile
 from pathlib import Path
 
@@ -21,13 +22,14 @@ from ..invocation import Invocation
 from . import configuration, daily_snapshot, damaged_data, recovery, report
 from .private_server import PrivateServer, private_server
 from .service import Service
-from .site import Site
+from .site import SERVICE_USER, Site
 from .snapshot import read_recovery_shares
 
 PLAN = terminal.wrap(
     "\nThis replaces the unseal key, the recovery key and the password of admin, and removes their authenticator. "
     f"{operator_lockdown.EFFECTS} Existing snapshots still need the old unseal key, so keep your copy of it."
 )
+_ADMIN_PATH = "auth/userpass/users/admin"
 _TEMPORARY_ID = "of an unfinished caveau setup -lockdown"  # a server that cannot unseal in between logs this
 
 
@@ -71,10 +73,11 @@ def _key_id(site: Site) -> str:
 def perform(run: Invocation, site: Site, runner: Service) -> str:
     """Lock the server down, leave it stopped, and return the closing message."""
     try:
+        damaged_data.stop(runner)
+        _reject_other_nodes(site, _stored_peers(site))  # without a quorum, the server would not even start
         if not exists(_new_key(site)):
             configuration.write_secret(site, _new_key(site), secrets.token_hex(32))
         print("\nReplacing the keys ...", flush=True)
-        damaged_data.stop(runner)
         with private_server(site) as server:
             _select_keys(site, server)
             with recovery.root_access(site, server):
@@ -85,6 +88,25 @@ def perform(run: Invocation, site: Site, runner: Service) -> str:
         terminal.error("\nThe lockdown is NOT complete, and the server may be stopped. Run this command again.")
         raise
     return f"\nThe keys were replaced, and all tokens were revoked.\n{tasks}\n"
+
+
+def _stored_peers(site: Site) -> list[str]:
+    from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
+
+    copy = UnsealCopy.load(site.data / UNSEAL_COPY)
+    return [node.id for node in copy.configuration.servers if node.id != copy.node_id] if copy else []
+
+
+def _reject_other_nodes(site: Site, nodes: list[str]) -> None:
+    """The leaked unseal key is enough to join the cluster, and every member receives the new root key."""
+    if nodes:
+        sudo = f"sudo -u {SERVICE_USER} " if site.system else ""
+        raise CommandError(
+            f"These nodes have joined the server, and would receive the new keys: {', '.join(nodes)}\n"
+            f"To remove them, run: {sudo}caveau operator raft recover {shlex.quote(str(site.data))}\n"
+            'If all of them are yours, start the server, and follow "Recover from leaked keys" in docs/seal.md.',
+            1,
+        )
 
 
 def _select_keys(site: Site, server: PrivateServer) -> None:
@@ -113,12 +135,17 @@ def _replace_credentials(run: Invocation, site: Site, server: PrivateServer) -> 
     admin, password = server.admin, configuration.generate_password()
     if not admin.admin_policy_works():
         recovery.rerun_initialize_request("policy", server)
-    for path in admin.client.request_data("GET", operator_lockdown.PATH)["exposing_audit_devices"]:
+    status = admin.client.request_data("GET", operator_lockdown.PATH)
+    _reject_other_nodes(site, [node["node_id"] for node in status["other_nodes"]])  # the stored list can be outdated
+    for path in status["exposing_audit_devices"]:
         admin.client.delete(f"sys/audit/{path}")
         terminal.warn(f"The audit device {path!r} was disabled, because it would record the new keys in plaintext.")
     admin.create_recovery_key(lambda key: None)  # a restored snapshot may have none, and the lockdown needs one
     shares = _current_recovery_shares(site, server)
     totp_urls = recovery.restore_login(site, server, password)
+    if admin.client.request_data("GET", _ADMIN_PATH)["token_bound_cidrs"]:
+        admin.client.write(_ADMIN_PATH, {"token_bound_cidrs": []})
+        terminal.warn("The token_bound_cidrs of admin were removed, because an attacker may have set them.")
     site.password_file.unlink(missing_ok=True)  # of -new-password, which would replace this password
     admin.fetch_address()
     started = operator_lockdown.start(admin.client, shares, 1, 1)

@@ -17,6 +17,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.toolkit.intact_reads import get_intact
+from ...storage.prefix_deletion import delete_prefix
+from ..mounts.layout import ROOT
 from ..seal.rekey import Rekey
 from ..seal.shares import ShareConfig
 from ..seal.unseal import SealCore
@@ -79,8 +81,18 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
     store, tokens = namespaces.store, namespaces.tokens
     if (token_hash := await get_intact(store, PENDING_KEY)) is None:
         return
+    from ..access.leases.lease import LOCKDOWN_TIME_KEY
+    from ..access.leases.revocations import PREFIX_LEASES_KIND
     from ..access.tokens.entry import ROOT_PATH, TokenEntry
+    from ..cluster.admission import JOIN_TOKEN_PREFIX
     from ..identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
+
+    async def revoke_leases(txn: View) -> None:
+        """Revoking the tokens is not enough, because no stored token owns the leases of a forged batch token."""
+        now = namespaces.clock.time()
+        txn.put(LOCKDOWN_TIME_KEY, str(now).encode())
+        for namespace in (ROOT, *namespaces.tree.live.values()):
+            namespaces.expiry_index.add(txn, namespace.prefix, now, PREFIX_LEASES_KIND, "")
 
     async def add_root_token(txn: View) -> None:
         entry = TokenEntry(
@@ -89,6 +101,8 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
         tokens.adopt(txn, entry._replace(key=token_hash.decode()))
         txn.delete(PENDING_KEY)
 
+    await delete_prefix(store, JOIN_TOKEN_PREFIX)
+    await store.run(revoke_leases)
     await revoke_after_repair(store, tokens)
     await store.run(add_root_token)  # last, so that a working root token proves that the lockdown is complete
     _log.warning("a lockdown has replaced the keys, and revoked all tokens")

@@ -15,10 +15,11 @@ from ...framework.concurrency import tasks
 from ...framework.errors import NotFound, PermissionDenied, StorageDamaged
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
+from ...framework.toolkit.intact_reads import get_intact
 from ...storage.prefix import PrefixView
 from ...storage.store import MAX_ATTEMPTS
 from ..access.expiry.expiry import Expiry
-from ..access.leases.lease import LeaseEntry
+from ..access.leases.lease import LOCKDOWN_TIME_KEY, LeaseEntry
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
 from ..access.logins.lockout import LockoutSite
@@ -359,11 +360,13 @@ class Tenant:
         return (await self.open_tenant(namespace)).revocations if namespace else None
 
     async def _is_holder_revoked(self, lease: LeaseEntry) -> bool:
-        """Return whether an entity of the lease was deleted, or has lost its token to a revocation of all sessions.
+        """Return whether the lease has lost an entity, or its token to a lockdown or a revocation of all sessions.
 
         This is derived from stored state, so that it also holds for a retry, and for any number of leases.
         """
         store, tokens = self.store, self.tokens
+        if lease.issue_time <= float(await get_intact(store, LOCKDOWN_TIME_KEY) or 0):
+            return True
         with suppress(NotFound, PermissionDenied, StorageDamaged):
             for entity_id, _, namespace in (entity.rpartition(".") for entity in lease.entities):
                 generation = await tokens.generations.get(store, namespace, entity_id)

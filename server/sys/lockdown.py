@@ -21,6 +21,7 @@ from .lockdown_tasks import remaining_tasks
 
 if TYPE_CHECKING:
     from ..audit import Broker
+    from ..cluster.node import ClusterNode
     from ..namespaces.namespaces import Namespaces
 
 _SECRET_FIELDS = frozenset({"key", "keys", "keys_base64", "root_token"})
@@ -37,6 +38,7 @@ class LockdownParams(Params):
 
 class LockdownRoutes(RouteGroup):
     audit: Broker
+    ha: ClusterNode | None
     seal_core: SealCore
     rekey: Rekey
     rekey_recovery: Rekey
@@ -70,7 +72,11 @@ class LockdownRoutes(RouteGroup):
 
     @read("lockdown", sudo=True)
     async def read_lockdown_tasks(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List what a leaked snapshot exposes and a lockdown cannot replace, for the mounts of all namespaces."""
+        """List what a leaked snapshot exposes and a lockdown cannot replace, for the mounts of all namespaces.
+
+        `other_nodes` has the members of the cluster that would receive the new keys from this node.
+        """
+        nodes = [node for node in await self.ha.members() if node.id != self.ha.node] if self.ha else []
         mounts = {
             namespace.path + mount.point: mount
             for namespace in (ROOT, *self.namespaces.tree.live.values())
@@ -79,6 +85,7 @@ class LockdownRoutes(RouteGroup):
         return {
             "tasks": remaining_tasks(mounts, self.seal_core.storage_type),
             "exposing_audit_devices": self._exposing_audit_devices(req),
+            "other_nodes": [{"node_id": node.id, "address": node.address} for node in nodes],
         }
 
     def _exposing_audit_devices(self, req: CoreRequest) -> list[str]:

@@ -8,14 +8,11 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from ..mounts.mounts import MountInfo
 
-_CLUSTER_TASKS = {
-    "raft": (
-        "The cluster's CA lets an attacker pose as a node. Allow only your own nodes to reach the cluster port, check "
-        "`caveau operator raft list-peers`, and run `caveau write -f sys/storage/raft/authority/rotate`. The old CA "
-        "stays trusted for at least 25 hours."
-    ),
-    "postgresql": "A cluster's CA lets an attacker pose as a node. Let only your nodes reach the cluster port.",
-}
+_RAFT_TASK = (
+    "The cluster's CA lets an attacker pose as a node. Allow only your own nodes to reach the cluster port, and run "
+    "`caveau write -f sys/storage/raft/authority/rotate`. The old CA stays trusted for at least 25 hours. If "
+    "`caveau operator raft list-peers` shows an unknown node by then, remove it and repeat the lockdown."
+)
 # Ways to log in come first. The keys are mount types, with "auth/" before those of auth methods.
 _MOUNT_TASKS = {
     "auth/approle": (
@@ -35,16 +32,19 @@ _MOUNT_TASKS = {
         "Look for policies, grants, token roles, mounts, plugins, audit devices, snapshot schedules and webhooks that "
         "you did not add. Replace the credentials of schedules, webhooks and external keys."
     ),
-    "pki": "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged.",
+    "pki": (
+        "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged. If one "
+        'issues the certificate of this server, start with it: see "Replace a leaked CA" in docs/home.md.'
+    ),
     "ssh": "Replace the CA, and remove the old one from all hosts and clients.",
     "transit": "Rotate each key, rewrap its data, and raise min_decryption_version. Old signatures can be forged.",
     "database": (
-        "Run rotate-root for each connection and rotate-role for each static role. Revoke what is left with "
-        "`caveau lease revoke -prefix`, and look for unknown users and open sessions in the database."
+        "Run rotate-root for each connection and rotate-role for each static role. Check `caveau status` for failed "
+        "revocations, and look for unknown users and open sessions in the database."
     ),
     "totp": "Enroll each key again with its service.",
     "kv": "Change the secrets that are stored here, in the systems that accept them.",
-    "": "Replace the credentials that it stores, and revoke the issued ones with `caveau lease revoke -prefix`.",
+    "": "Replace the credentials that it stores, and check `caveau status` for failed revocations.",
 }
 _ALIASES = {"auth/oidc": "auth/jwt", "generic": "kv", "kv-v2": "kv"}
 _ENDS_WITH_TOKENS = ("auth/token", "cubbyhole")
@@ -60,6 +60,6 @@ def remaining_tasks(mounts: Mapping[str, MountInfo], storage_type: str) -> list[
         if kind not in _ENDS_WITH_TOKENS:
             paths.setdefault(kind if kind in _MOUNT_TASKS else table, []).append(path)
     tasks = [{"paths": paths[kind], "task": task} for kind, task in _MOUNT_TASKS.items() if kind in paths]
-    if storage_type in _CLUSTER_TASKS:
-        tasks.insert(0, {"paths": ["sys/storage/"], "task": _CLUSTER_TASKS[storage_type]})
+    if storage_type == "raft":  # With PostgreSQL, the CA is derived from the root key.
+        tasks.insert(0, {"paths": ["sys/storage/"], "task": _RAFT_TASK})
     return tasks

@@ -21,6 +21,8 @@ _BACKOFF = Backoff(12.5, 86_400.0)  # the first delay is ten seconds on average
 MAX_ERROR_LENGTH = 300
 EXTERNAL_TIMEOUT_SECONDS = 60.0
 """Timeout for calls of an engine that wait for another system."""
+LOCKDOWN_TIME_KEY = "core/lockdown-time"
+"""When the latest lockdown revoked the holders of all leases."""
 
 
 @record_class(frozen=True, slots=True)

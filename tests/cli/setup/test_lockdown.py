@@ -1,11 +1,18 @@
 """``caveau setup -lockdown`` with real servers."""
 
+import json
+import re
+import shlex
 import shutil
 import subprocess
+from pathlib import Path
 
 import pytest
+from caveau.server.cluster.proof import parse_token
 from caveau.tests.cli.setup import test_recovery
+from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import until
+from cryptography import x509
 
 home = test_recovery.home
 pytestmark = [pytest.mark.heavy, pytest.mark.long]
@@ -17,6 +24,7 @@ def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key
     with home.serving():
         assert home.log_in().returncode == 0
         assert home.caveau("audit", "enable", "-path=raw", "file", "file_path=discard", "log_raw=true").returncode == 0
+        assert home.caveau("write", "auth/userpass/users/admin", "token_bound_cidrs=192.0.2.1").returncode == 0
     with subprocess.Popen([*command, "-lockdown"], env=home.environment, stdout=subprocess.DEVNULL) as setup:
         until(lambda: key_file.read_text() != old_key or setup.poll() is not None)
         setup.kill()
@@ -39,3 +47,39 @@ def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key
         assert "403" in home.caveau("token", "lookup").stderr
         assert home.log_in().returncode == 0
         assert "setup -lockdown" in " ".join(home.caveau("operator", "lockdown").stderr.split())
+
+
+def test_a_node_that_has_joined_must_be_removed_first(home):
+    data = home.path / ".local/share/caveau/data"
+    own = {"id": (data / "node-id").read_text().strip(), "address": f"127.0.0.1:{home.port + 1}"}
+    other = {"id": "stranger", "address": f"127.0.0.1:{free_port()}", "non_voter": True}
+    (data / "peers.json").write_text(json.dumps([own, other]))
+    with home.serving():
+        home.log_in()
+        assert "stranger" in home.caveau("operator", "lockdown", "-seal-key-is-safe").stdout
+        token = json.loads(home.caveau("operator", "raft", "join-token", "-format=json").stdout)["data"]["join_token"]
+    result = home.setup("-lockdown")
+    assert (result.returncode, "new keys: stranger" in result.stderr) == (1, True)
+    assert home.caveau("operator", "raft", "recover", "-yes", str(data)).returncode == 0
+    assert home.setup("-lockdown").returncode == 0
+    with home.serving():
+        answer = home.caveau("write", "sys/storage/raft/bootstrap/answer", f"token={parse_token(token)[0]}")
+    assert "join token is invalid" in answer.stderr
+
+
+def test_the_guide_replaces_the_ca_and_keeps_its_name_constraints(home):
+    page = (Path(__file__).parents[3] / "docs/home.md").read_text()
+    recipe = re.search(r"(?s)### Replace a leaked CA.*?```sh\n(.*?)sudo systemctl", page)[1]
+    recipe = recipe.replace("sudo ", "").replace("/etc/", "~/.config/")
+    file = Path(home.environment["VAULT_CACERT"])
+    old = x509.load_pem_x509_certificate(file.read_bytes())
+    with home.serving():
+        home.log_in()
+        script = recipe.replace("caveau ", f"{shlex.join(home.program)} ")
+        subprocess.run(["sh", "-ec", script], env=home.environment, cwd=home.path, check=True)
+    assert home.setup().returncode == 0
+    new = x509.load_pem_x509_certificate(file.read_bytes())
+    assert new.public_key() != old.public_key()
+    assert old.extensions.get_extension_for_class(x509.NameConstraints) in new.extensions
+    with home.serving():
+        assert home.caveau("token", "lookup").returncode == 0

@@ -154,3 +154,14 @@ async def test_a_database_session_ends_if_the_table_says_so(server, postgresql, 
     connection.terminate()
     await holder.admin("sys/leases/revoke-prefix/db")  # Other tests share the database.
     assert actual == read_table()[row][SESSIONS]
+
+
+async def test_a_lockdown_revokes_the_lease_of_a_batch_token_without_a_parent_or_entity(server):
+    holder = await add_holder(server, "operator lockdown")
+    holder.session = await server.token(["all"], type="batch", at="auth/token/create-orphan")
+    (earlier,) = await holder.lease()
+    await lock_down(server)
+    holder.session = await server.token(["all"])
+    (later,) = await holder.lease()
+    await server.reap()
+    assert [await works(earlier), await works(later)] == [False, True]

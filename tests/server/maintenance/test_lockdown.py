@@ -44,6 +44,7 @@ async def verify(server, started):
 
 def adopt(server, started):
     server.keys, server.root = started["keys"], started["root_token"]
+    server.clock.advance(1)
 
 
 async def lock_down(server, **changes):
