@@ -261,12 +261,19 @@ class MySql(BlockingServer):
         try:
             yield connection
         finally:
-            if keep and self._keeps_reserve and connection.open:
-                with suppress(pymysql.Error):
-                    connection.query(f"SET SESSION wait_timeout = {self._reserve_seconds}")
+            if keep and self._keeps_reserve and self._prepare_reserve(connection):
                 self._replace_reserve(connection)
             else:
                 connection.close()
+
+    def _prepare_reserve(self, connection: pymysql.Connection[Any]) -> bool:
+        """Return whether the connection can stay open. It must not be the only one that the root user may have."""
+        with suppress(pymysql.Error), connection.cursor() as cursor:
+            cursor.execute("SELECT @@max_user_connections")
+            if cursor.fetchone() == (1,):
+                return False
+            cursor.execute(f"SET SESSION wait_timeout = {self._reserve_seconds}")
+        return connection.open
 
     def _replace_reserve(self, connection: pymysql.Connection[Any] | None) -> None:
         with self._reserve_lock:

@@ -133,6 +133,17 @@ def test_a_limited_mysql_root_user_revokes_on_a_full_server_and_reports_the_sess
         assert hostile.data["username"] in str(api.read("sys/problems"))
 
 
+def test_a_mysql_root_user_with_one_connection_keeps_none(release, api, mysql):
+    name = f"single_{release.name}"
+    with connect(mysql, mysql.settings) as admin:
+        admin.query(f"CREATE USER {name} IDENTIFIED BY 'first' WITH MAX_USER_CONNECTIONS 1")
+        admin.query(f"GRANT CREATE USER ON *.* TO {name}")
+    configure(api, "mysql", mysql.settings | {"username": name, "password": "first"}, creation_statements=CREATE)
+    # The database counts a closed connection for a moment longer.
+    until(lambda: api.call("GET", "database/creds/app").ok)
+    until(lambda: api.call("POST", "database/config/a", {"allowed_roles": "app"}).ok)
+
+
 def test_a_full_redis_revokes_and_an_unsaved_rotation_is_reported(release, api):
     with redis_server() as server, contextlib.ExitStack() as stack:
 
