@@ -82,14 +82,25 @@ def read_only(database: Path, *, with_wal: bool = True) -> Iterator[sqlite3.Conn
     # SQLite must be free to rebuild the -shm file, which is only an index. Where it cannot, as with ``readonly_shm`` or
     # on a read-only disk, it fails with "locking protocol" for a WAL of which a power cut has left only the header.
     has_frames = with_wal and has_wal(database) and wal_path(database).stat().st_size > _WAL_HEADER_BYTES
-    options = f"immutable={int(not has_frames)}"
     try:
-        with closing(sqlite3.connect(f"{database.absolute().as_uri()}?mode=ro&{options}", uri=True)) as connection:
+        with closing(_connect(f"{database.absolute().as_uri()}?mode=ro&immutable={int(not has_frames)}")) as connection:
             connection.text_factory = lambda text: text.decode(errors="replace")
             yield connection
     finally:
         if not had_shared_memory and exists(shared_memory):
             shared_memory.unlink()
+
+
+def _connect(uri: str) -> sqlite3.Connection:
+    """Connect, with the WAL's index in memory if the disk has no space for it, which would look like damage."""
+    connection = sqlite3.connect(uri, uri=True)
+    try:
+        connection.execute("PRAGMA schema_version").fetchall()
+    except sqlite3.Error as error:  # the caller's first query raises any other error again
+        if error.sqlite_errorcode in (sqlite3.SQLITE_IOERR_SHMOPEN, sqlite3.SQLITE_IOERR_SHMSIZE):
+            connection.close()
+            return sqlite3.connect(f"{uri}&readonly_shm=1", uri=True)
+    return connection
 
 
 def read_wal(database: Path) -> WalContents:

@@ -1,4 +1,4 @@
-"""Checks every file of a stopped server's storage, without changing any.
+"""Checks every file of a stopped server's storage, without changing any except SQLite's -shm index.
 
 SQLite has no checksums for its pages, so a flipped bit inside a value is found only by decrypting the entry.
 """

@@ -3,6 +3,8 @@
 import asyncio
 import shutil
 import sqlite3
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -176,3 +178,14 @@ def test_sqlite_undoes_the_torn_first_write_of_a_new_database(tmp_path):
         path = shutil.copytree(new, tmp_path / "data")
     overwrite(path / "caveau.sqlite3", 0, bytes(512))
     assert asyncio.run(entries_after_start(path)) == {}
+
+
+def test_a_full_disk_after_a_crash_is_no_damage(tmp_path):
+    path = asyncio.run(write_sqlite(tmp_path / "data", batches(3), crashed=True))
+    program = """
+import pathlib, resource, sys
+from caveau.storage.repair.check import check_files
+resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
+print(check_files(pathlib.Path(sys.argv[1])))
+"""
+    assert subprocess.check_output([sys.executable, "-B", "-c", program, path], text=True) == "[]\n"
