@@ -317,6 +317,7 @@ class Rekey:
                 **self._encrypt_entries(entries),
             }
             await commit_and_verify(core.physical, batch, RECOVERY_KEY)
+        core.completed_rekeys += 1
         if operation.activate is None:
             _log.info("the %s rekey is complete. %s", self._kind, LEAK_ADVICE)
         if self._operation is operation:  # a new operation may have started meanwhile

@@ -93,6 +93,7 @@ class SealCore:
         self._build = {"version": version, "caveau_version": __version__, "build_date": build_date}
         self.repair_advice = ""  # set if the storage has local files
         self.storage_type = storage_type
+        self.completed_rekeys = 0  # by this process
         self._collector = ShareCollector()
         self._nonce = ""
         self._cancel_callbacks: list[Callable[[], None]] = []

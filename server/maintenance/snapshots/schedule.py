@@ -266,8 +266,8 @@ class Schedules:
 
     @property
     def _version(self) -> tuple[int, int]:
-        """A value that differs after each change. A rekey is no transaction, but adds an encryption key."""
-        return self._changes, len(self._seal.barrier.keyring.terms)
+        """A value that differs after each change. Rekeys and key rotations are not transactions."""
+        return self._changes + self._seal.completed_rekeys, len(self._seal.barrier.keyring.terms)
 
     def _needs_latest(self, schedule: Schedule) -> bool:
         return (
@@ -347,7 +347,7 @@ class Schedules:
             if replaced_latest:
                 await destination.delete(self._clock, replaced_latest)
             if schedule.retain:
-                await prune(destination, self._clock, schedule.file_prefix, schedule.retain, newest)
+                await prune(destination, self._clock, schedule.file_prefix, schedule.retain, schedule.interval, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
                          exc_info=not isinstance(error, CaveauError))  # fmt: skip

@@ -161,12 +161,13 @@ All raise StoreError.
 """
 
 
-async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int, newest: str) -> None:
+async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int, interval: int, newest: str) -> None:
     """Delete all but the newest ``retain`` snapshots. ``newest`` is the one just taken. Raises StoreError on failure.
 
     Files whose names were not produced by ``file_name`` are ignored. A snapshot with a later time than ``newest`` was
     taken while the clock was ahead, and counts as older than all others. The newest complete snapshot is always kept.
-    A latest snapshot that a restore or a crash has left behind stays until ``retain`` regular ones are newer.
+    A latest snapshot that a restore or a crash has left behind also stays for ``retain`` intervals. Counting alone
+    would not protect it, because a restore makes the schedule due immediately.
     """
     names = [*filter(file_name_pattern(file_prefix).fullmatch, await destination.names(clock, f"{file_prefix}-"))]
     if isinstance(destination, LocalDirectory):
@@ -176,6 +177,7 @@ async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int
     if len(snapshots) < retain:
         return
     complete = [name for name in names if not name.endswith(INCOMPLETE_SUFFIX)]
+    cutoff = file_name(file_prefix, max(clock.time() - retain * interval, 0))
     for name in names[: names.index(snapshots[-retain])]:
-        if name not in complete[-1:]:
+        if name not in complete[-1:] and not (name.endswith(LATEST_SUFFIX) and cutoff < name < newest):
             await destination.delete(clock, name)

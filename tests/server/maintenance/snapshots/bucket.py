@@ -54,7 +54,7 @@ class Bucket:
         if request.method == "HEAD":
             return web.Response(headers={"Content-Length": str(len(self.objects[key]))})
         if request.method == "DELETE":
-            del self.objects[key]
+            self.objects.pop(key, None)
             return web.Response(status=204)
         if key:
             return web.Response(body=self.objects[key])

@@ -4,9 +4,17 @@ import asyncio
 import os
 
 import pytest
+from caveau.server.config import ServerConfig
+from caveau.server.core import Core
+from caveau.server.seal.init import initialize
+from caveau.storage.seals.group import SealGroup
+from caveau.storage.seals.static import StaticSeal
+from caveau.tests.server.identity.test_machine_reports import report
+from caveau.tests.server.identity.test_machines import add, redeem, session
 
+from .bucket import serving_bucket
 from .snapshotting import KINDS, on_disk, put, value
-from .test_schedule import configure, files, local, status, take_due_snapshots
+from .test_schedule import configure, files, in_bucket, local, status, take_due_snapshots
 
 pytestmark = pytest.mark.heavy
 
@@ -15,7 +23,7 @@ DAY = 86400
 
 @pytest.fixture
 async def server(request, tmp_path):
-    async with on_disk(getattr(request, "param", "sqlite"), tmp_path / "data") as server:
+    async with on_disk(getattr(request, "param", "sqlite"), tmp_path / "data", api_addr="https://pi:8200") as server:
         await configure(server, **local(tmp_path / "out", interval=DAY, retain=2, keep_latest=True))
         await take_due_snapshots(server)
         yield server
@@ -96,9 +104,49 @@ async def test_logins_and_renewals_are_no_change_but_a_removed_credential_is(ser
     assert await after(300) != before
 
 
+async def test_a_machines_report_is_no_change(server, after):
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await put(server, "nas/app", "new")
+    credentials = await redeem(server, await add(server, grants={"kv-v2/nas/": "reader"}))
+    before = await after(300)
+    await report(server, await session(server, credentials), {"kv-v2/nas/app": 1})
+    assert await after(300) == before
+
+
+async def test_it_is_replaced_in_a_bucket_and_restored_from_there(server, after):
+    async with serving_bucket() as bucket:
+        await configure(server, **in_bucket(bucket, interval=DAY, path_prefix=""))
+        await after(0)
+        for text in ("first", "second"):
+            await put(server, "app", text)
+            await after(300)
+        _, latest = bucket.objects
+        await put(server, "app", "oops")
+        await restore(server, latest)
+        assert await value(server, "app") == "second"
+        await after(DAY)
+        assert (await status(server))["last_snapshot_error"] == ""
+
+
 async def test_a_new_encryption_key_is_a_change(server, after):
     await server.call("update", "sys/rotate")
     assert len(await after(300)) == 2
+
+
+async def test_new_recovery_shares_are_a_change(tmp_path):
+    async with on_disk("sqlite", tmp_path / "data", start=False) as server:
+        seal = SealGroup({"static": StaticSeal("a", {"a": bytes(32)})})
+        server.core = Core(ServerConfig(), server.store, seal, clock=server.clock)
+        keys = await initialize(server.core.seal, recovery_shares=1, recovery_threshold=1)
+        server.root = keys["root_token"]
+        await configure(server, **local(tmp_path / "out", keep_latest=True))
+        await take_due_snapshots(server)
+        rekey = await server.call("update", "sys/rekey-recovery-key/init", {"secret_shares": 1, "secret_threshold": 1})
+        share = {"nonce": rekey.data["nonce"], "key": keys["recovery_keys"][0]}
+        await server.call("update", "sys/rekey-recovery-key/update", share)
+        server.clock.advance(300)
+        await take_due_snapshots(server)
+        assert len(await files(tmp_path / "out")) == 2
 
 
 async def test_a_change_from_before_a_restart_is_saved(server, after):
@@ -108,7 +156,10 @@ async def test_a_change_from_before_a_restart_is_saved(server, after):
     assert len(await after(300)) == 2
 
 
-async def test_restoring_an_older_snapshot_keeps_the_latest_one_as_long_as_a_daily_one(server, after):
+@pytest.mark.parametrize("retain", [1, 2])
+async def test_restoring_an_older_snapshot_keeps_the_latest_one_as_long_as_a_daily_one(server, after, retain):
+    await configure(server, retain=retain)
+    await after(0)
     await put(server, "app", "only copy")
     daily, latest = await after(300)
     server.clock.advance(1)
@@ -116,6 +167,7 @@ async def test_restoring_an_older_snapshot_keeps_the_latest_one_as_long_as_a_dai
     await after(0)
     await put(server, "app", "other")
     assert latest in await after(300)
+    assert latest in await after((retain - 1) * DAY)
     assert latest not in await after(DAY)
 
 
