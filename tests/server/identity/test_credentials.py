@@ -472,9 +472,10 @@ async def test_credentials_that_are_obtained_after_a_revocation_work(server):
     user = await User(server, "bob").add()
     for disabled in (True, False):
         await user.admin(ENTITY + user.id, disabled=disabled)
-    uses = await user.access_token() + await user.issued_invitation()
+    uses = await user.access_token() + await user.issued_invitation() + await user.join_code()
     await user.admin(ENTITY + user.id, disabled=False, metadata={"a": "b"})
     assert all([await works(use) for use in uses])
     await user.admin(ENTITY + user.id, disabled=True)
     await server.call("delete", ENTITY + user.id)
+    assert not [key for key in await server.keys_stored() if "/identity/" in key and user.id in key]
     assert not [key for key in await server.keys_stored() if "/generation/" in key and user.id in key]

@@ -199,7 +199,9 @@ async def test_limits_are_reported(server, monkeypatch):
     monkeypatch.setattr(machines, "_MAX_REVOKED_SECRET_IDS", 1)
     await add(server)
     await add(server, name="pi", grants={})
-    assert "Only the first 1" in (await server.call("read", "identity/machine")).warnings[0]
+    listed = await server.call("read", "identity/machine")
+    assert len(listed.data["machines"]) == 1
+    assert "Only the first 1" in listed.warnings[0]
     await plain_credential(server)
     with pytest.raises(InvalidRequest, match="more than 1 secret IDs"):
         await server.call("update", f"{NAS}/join-code", {"revoke": True})

@@ -49,6 +49,7 @@ async def test_everything_is_revoked_when_the_response_arrives(server):
 
     report = (await offboard(server, ann)).data
     assert (report["revoked_sessions"], report["revoked_leases"], report["not_revoked"]) == (1, 2, [])
+    assert "leftovers" not in report
     assert report["disabled_webhooks"] == ["sys/events/webhooks/a", "team/sys/events/webhooks/a"]
     assert [await server.alive(token) for token in (session, child, bob)] == [False, False, True]
     for otp in otps:

@@ -115,6 +115,7 @@ async def test_a_node_of_the_previous_release_follows_with_a_warning():
     await standby.unseal(node.core.barrier.keyring.root_key)
     node.core.root_key.handover_keys = handover_keys
     assert "0.5.0: attic" in (await rekey(node, key))["warnings"][0]
+    assert len(node.core.barrier.keyring.terms) == 1  # That release needs the active key to read the new root key.
     await standby.reload()
     assert standby.keyring.root_key == node.core.barrier.keyring.root_key
 
