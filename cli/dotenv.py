@@ -168,13 +168,13 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
         return fresh
 
 
-def stale_names(text: str, variables: Mapping[str, str]) -> list[str]:
-    """Return the variables that keep their value, although ``text`` builds them from one that changes.
+def contradicted_references(text: str, variables: Mapping[str, str]) -> list[str]:
+    """Return the names whose references `update` would replace, because they yield another value.
 
     Raises DotenvError.
     """
-    before, rebuilt = _Parser(text, False).parse(), _Parser(text, True, variables).parse()
-    return [name for name, value in rebuilt.items() if value != before[name] == variables.get(name)]
+    assignments = _Parser(text, True, variables).parse_assignments()
+    return [each.name for each in assignments if each.has_reference and each.value != variables.get(each.name)]
 
 
 def quoted_names(variables: Mapping[str, str]) -> list[str]:

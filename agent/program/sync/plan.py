@@ -106,11 +106,15 @@ def _loss_objection(file: File, state: State, secrets: Mapping[str, Fetched], lo
 
 
 def _reference_objection(file: File, old: bytes, new: bytes) -> ProjectError | None:
-    """An import expands ``URL=db://${PASSWORD}``, so a rotation of the password alone leaves the old one in the URL."""
+    """An import expands ``URL=db://${PASSWORD}``, so a rotation of the password alone leaves the old one in the URL.
+
+    A change of the URL alone is held too, because it would remove the reference that protects later rotations.
+    """
     with suppress(dotenv.DotenvError, UnicodeDecodeError):  # Such a file has no references.
-        if names := format_names(dotenv.stale_names(decode_file_text(old), parse_env(new, raw=False))):
-            problem = f"{file.path} builds {names} from a variable that has changed, but the secret has the old result."
-            return ProjectError("render", f"{problem} Change {names} in the secret too.")
+        if names := format_names(dotenv.contradicted_references(decode_file_text(old), parse_env(new, raw=False))):
+            problem = f"{file.path} builds {names} from other variables, but the secret has a different result."
+            advice = f"Change {names} or those variables in the secret, or edit the line in the file."
+            return ProjectError("render", f"{problem} {advice}")
     return None
 
 

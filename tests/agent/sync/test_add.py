@@ -53,6 +53,18 @@ def test_a_rotation_does_not_leave_the_old_password_in_a_url(host):
     assert ENV.read_text() == "USER_NAME=bob\nPW=hunter3\nURL=db://hunter2\n"
 
 
+def test_a_reference_survives_when_its_result_is_changed_first(host):
+    ENV.write_text("USER_NAME=ann\nPW=hunter1\nURL=db://${PW}\n")
+    host.rotate("hunter1", URL="db://hunter1")
+    host.sync("add", "secret/nas/app")
+    for change, code in (("URL=db://hunter2", 2), ("PW=hunter2", 0), ("URL=other://hunter2", 2)):
+        host.caveau("kv", "patch", "secret/nas/app", change)
+        host.sync(code=code)
+    ENV.write_text(ENV.read_text().replace("db:", "other:"))
+    host.sync()
+    assert ENV.read_text() == "USER_NAME=ann\nPW=hunter2\nURL=other://${PW}\n"
+
+
 def test_a_forgotten_flag_is_named(host):
     host.rotate("hunter$x")
     Path("app.env").write_text("USER_NAME=ann\nPW=hunter$x\n")
