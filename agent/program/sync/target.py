@@ -27,7 +27,9 @@ class Content(NamedTuple):
     mode: int = 0o600
     user: int = -1
     group: int = -1
-    acl: bytes = b""  # Without it, the mode would give the group what the ACL gives to single users.
+    # Without its ACL, the mode would give the group what the ACL gives to single users. A new file has None, and
+    # inherits the directory's default ACL.
+    acl: bytes | None = None
 
 
 class Target:
@@ -65,8 +67,8 @@ class Target:
                     file.flush()
                     with self._errors("set the owner of"):
                         os.fchown(handle, content.user, content.group)
-                    if sys.platform == "linux" and content.acl:
-                        os.setxattr(handle, _ACL_ATTRIBUTE, content.acl)
+                    if content.acl is not None:
+                        _write_acl(handle, content.acl)
                     os.fchmod(handle, content.mode)
                     sync(handle)
                 sync(directory)
@@ -93,6 +95,11 @@ def _read_acl(handle: int) -> bytes:
         if sys.platform == "linux":
             return os.getxattr(handle, _ACL_ATTRIBUTE)
     return b""
+
+
+def _write_acl(handle: int, acl: bytes) -> None:
+    if sys.platform == "linux" and acl != _read_acl(handle):
+        os.setxattr(handle, _ACL_ATTRIBUTE, acl)  # An empty value removes an inherited ACL.
 
 
 @contextmanager

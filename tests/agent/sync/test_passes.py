@@ -118,16 +118,18 @@ def test_the_advice_for_an_edit_mentions_a_rotation_that_it_would_undo(host):
     assert "also waiting" in host.sync(code=2)
 
 
-def test_an_acl_survives_a_rotation(host):
+def test_a_rotation_keeps_an_acl_and_adds_none(host):
     # This is the result of "setfacl -m u:UID:r" for a file with mode 0600.
     acl = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, os.getuid(), 4, 0, -1, 16, 4, -1, 32, 0, -1)
     try:
         os.setxattr(".env", "system.posix_acl_access", acl)
     except (AttributeError, OSError):
         pytest.skip("this file system has no POSIX ACLs")
+    os.setxattr("keys", "system.posix_acl_default", acl)
     host.rotate("hunter2")
     host.sync()
     assert (files_with("hunter2"), os.getxattr(".env", "system.posix_acl_access")) == (3, acl)
+    assert "system.posix_acl_access" not in os.listxattr("keys/pw")
 
 
 def test_a_new_comment_survives_a_rotation(host):
