@@ -38,8 +38,7 @@ def require_trusted_commands(project: Project) -> None:
     if project.compose:  # An env file can name any other Compose file, in COMPOSE_FILE.
         names = [re.sub("^(--[a-z-]+=|-f=?)", "", word) for word in project.compose[1:]]
         paths.update(compose_files(directory), (directory / name for name in (".env", *names)))
-    for path in filter(os.path.isfile, sorted(paths)):
-        require_trusted(path)
+    require_trusted(*filter(os.path.isfile, sorted(paths)))
 
 
 class Hooks:
@@ -50,8 +49,10 @@ class Hooks:
         self._processes: set[subprocess.Popen[bytes]] = set()
 
     def run(self, project: Project, names: Collection[str]) -> None:
-        """``names`` are the variables of the env files, which Compose would prefer to take from its environment."""
-        require_trusted_commands(project)
+        """Run the commands of a project that has just passed `require_trusted_commands`.
+
+        ``names`` are the variables of the env files, which Compose would prefer to take from its environment.
+        """
         if project.compose:
             if services := self.active_services(project, names):
                 # Compose does not notice a changed file, and a bind mount would keep the replaced one.

@@ -16,7 +16,7 @@ from ....framework.backoff import Backoff
 from ...errors import format_error
 from .delivery import announce, deliver, discard_staged, finish
 from .errors import Outage, ProjectError, Reason
-from .hooks import Hooks
+from .hooks import Hooks, require_trusted_commands
 from .plan import plan
 from .project import Project, load_project
 from .source import Source
@@ -171,6 +171,7 @@ class Syncer:
         names = {name for file in state.files.values() for name in file.names}
         with visit.resources:
             with visit.step():
+                require_trusted_commands(project)  # in every pass, so that a chmod need not wait for the next retry
                 inputs = digest([project, state.files])
                 self._attempt(key, inputs, lambda: self.hooks.run(project, names), _MAX_RETRY_INTERVALS)
                 visit.state = state._replace(is_command_due=False)

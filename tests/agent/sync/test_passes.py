@@ -132,6 +132,20 @@ def test_a_rotation_keeps_an_acl_and_adds_none(host):
     assert "system.posix_acl_access" not in os.listxattr("keys/pw")
 
 
+def test_one_chmod_lets_the_service_run_the_command_in_its_next_pass(host):
+    Path("caveau.toml").write_text('compose = ["true"]\n' + PROJECT)
+    for name in (".env", "compose.yaml"):
+        Path(name).touch()
+        Path(name).chmod(0o646)
+    host.rotate("hunter2")
+    with contextlib.closing(Syncer(3600)) as syncer:
+        assert not syncer.run_pass(Record.all())
+        for name in shlex.split(host.sync("status", code=2).rpartition("chmod go-w")[2].splitlines()[0]):
+            Path(name).chmod(0o644)
+        assert syncer.run_pass(Record.all())
+    assert runs() == 2
+
+
 def test_a_new_comment_survives_a_rotation(host):
     Path(".env").write_text(Path(".env").read_text() + "# mine\n")
     host.rotate("hunter2")
