@@ -11,6 +11,7 @@ from math import inf
 from pathlib import Path
 from typing import NoReturn
 
+from ...cli import terminal
 from ...cli.command import Arity, Command
 from ...cli.durations import SECOND
 from ...cli.errors import CommandError
@@ -47,7 +48,12 @@ def exec_program(run: Invocation) -> NoReturn:
         session, copies = Session(run.client, time.monotonic), None
     events = Events()
     events.follow(Watcher(session, selection.paths, inf, time.monotonic, keeps_copies=bool(copies)).read_once())
-    secrets = Startup(selection.paths, copies).wait(events, wait_seconds, "If it is only slow, increase -wait.")
+    try:
+        secrets = Startup(selection.paths, copies).wait(events, wait_seconds, "If it is only slow, increase -wait.")
+    except CommandError:
+        if not (machine or flags.is_set("machine")):  # Root's timer, for example, cannot use another user's machine.
+            terminal.warn('This user has not joined as a machine, so it needs a token. See "caveau machine join".')
+        raise
     if isinstance(secrets, int):
         raise CommandError("", secrets)  # The error has been logged.
     variables = selection.apply(secrets).variables

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Mapping
 from contextlib import suppress
+from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from ....cli import dotenv
@@ -73,13 +74,17 @@ def _plan_file(project: Project, state: State, file: File, secrets: Mapping[str,
 def _edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -> ProjectError | None:
     if last and (last.content == digest(old) or last.values == digest(values_of(file, old))):
         return None
-    detail = " in the white space at its end." if old.rstrip() == new.rstrip() else "."
+    line = [ours == theirs for ours, theirs in zip_longest(old.split(b"\n"), new.split(b"\n"))].index(False) + 1
+    detail = " in the white space at its end." if old.rstrip() == new.rstrip() else f", first in line {line}."
     if file.is_env:
         try:
             before, after = (parse_env(data, raw=file.raw) for data in (old, new))
         except dotenv.DotenvError as error:
-            detail = f", and cannot be imported as it is:\n{error}"
+            detail = f". Before you can import it, correct these lines or write out their values:\n{error}"
         else:
+            if not last and before and after and before.keys().isdisjoint(after):  # An import would erase the secret.
+                problem = f"{file.path} has none of the variables of {' and '.join(file.secrets)}."
+                return ProjectError("render", f"{problem} Check the secret's path, or name another file with -file.")
             # The last line of an unquoted base64 value looks like a name, so only the secret's names are shown.
             names = [name for name in after if before.get(name) != after[name]]
             extra = len(before.keys() - after.keys())

@@ -73,7 +73,7 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
     def index(value: Any, *keys: Any) -> Any:
         """Go's function accepts a missing key even in strict mode, which a pipeline turns into an empty password."""
         if (element := template.FUNCTIONS["index"](value, *keys)) is None:
-            raise template.TemplateError("index: the field is missing or null")
+            raise template.TemplateError("the field is missing or null. Test for an optional one with sprig_hasKey")
         return element
 
     scratch = template.Scratch().as_struct()

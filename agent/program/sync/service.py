@@ -84,7 +84,7 @@ def uninstall(run: Invocation) -> int:
     _as_root("systemctl", "daemon-reload")
     return run.echo(
         f"Success! Removed the service {path.stem}. Your files stay as they are.\n"
-        'The server expects each project to receive changes until you run "caveau sync remove" in it.'
+        'If any projects are left, run "caveau sync remove" in them, or the server expects them to receive changes.'
     )
 
 

@@ -76,6 +76,26 @@ def test_a_forgotten_flag_is_named(host):
     host.sync("add", "-file=.env", "secret/nas/app")
 
 
+def test_the_wrong_file_is_not_recommended_for_an_import(host):
+    ENV.write_text("COMPOSE_PROJECT_NAME=paperless\n")
+    output = host.sync("add", "secret/nas/app", code=2)
+    assert "with -file" in output
+    assert "import" not in output
+
+
+def test_the_line_that_differs_from_a_template_is_named(host):
+    Path("conf").write_text("db:\n  password: hunter1\n")
+    Path("tpl").write_text("db:\n  password: {{ .PW | toJSON }}\n")
+    assert "line 2" in host.sync("add", "-file=conf", "-template=tpl", "secret/nas/app", code=2)
+
+
+def test_a_job_of_a_user_who_has_not_joined_names_the_cause(host, monkeypatch, tmp_path):
+    monkeypatch.setenv("CAVEAU_MACHINES_DIR", str(tmp_path / "other"))
+    monkeypatch.setenv("VAULT_TOKEN", "invalid")
+    command = [sys.executable, "-m", "caveau", "exec", "-secret=secret/nas/app", "--", "true"]
+    assert b"has not joined" in subprocess.run(command, capture_output=True).stderr
+
+
 def test_the_status_shows_a_common_problem_once(host, tmp_path, monkeypatch):
     host.sync("add", "secret/nas/app")
     monkeypatch.chdir(tmp_path)
