@@ -100,7 +100,7 @@ class SealCore:
         self._auto_unseal_task: asyncio.Task[None] | None = None
         self.pending_join: PendingJoin | None = None  # only while the store is empty
         self.initializes_itself = False  # if true, clients may not initialize the server
-        self.accepts_snapshot = False  # if true, they may still restore a snapshot that the seal decrypts
+        self.accepts_snapshot = False  # if true, local clients may still restore a snapshot that the seal decrypts
         self._shared_database = physical if isinstance(physical, SharedDatabase) else None
         self._last_stored_status: tuple[ShareConfig | None, bool] | None = None
 

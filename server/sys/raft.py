@@ -20,6 +20,7 @@ from ..mounts.route_groups import RouteGroup
 if TYPE_CHECKING:
     from ..cluster.cluster import Cluster
     from ..cluster.role import Role
+    from ..seal.unseal import SealCore
 
 _JOIN_TOKEN_TTL_SECONDS = 3600
 
@@ -64,6 +65,7 @@ class RaftRoutes(RouteGroup):
 
     cluster: Cluster | None
     role: Role
+    seal_core: SealCore
 
     @property
     def raft(self) -> Cluster:
@@ -85,6 +87,7 @@ class RaftRoutes(RouteGroup):
             return Response(
                 data={"joined": True} | ({"warnings": [_ALREADY_INITIALIZED_WARNING]} if single_node else {}), bare=True
             )
+        await self.seal_core.check_clients_may_initialize()
         target = JoinTarget.from_options({name: getattr(p, name) or "" for name in specs_of(JoinTarget)})
         try:
             await raft.joining.join(target, non_voter=p.non_voter)

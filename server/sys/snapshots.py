@@ -52,7 +52,7 @@ class SnapshotRoutes(RouteGroup):
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
         if req.token is None:
-            await self.snapshots.check_uninitialized()
+            await self.snapshots.check_uninitialized(req.logical_request.peer)
         await self._restore(req, p, force=True)
 
     async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> None:

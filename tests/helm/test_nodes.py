@@ -291,6 +291,11 @@ def test_the_setup_waits_for_a_snapshot_or_a_fresh_start_after_a_loss(cluster, a
     cluster.replace_pod(exposed, loses_data=True)
     assert cluster.ask(port, "GET", "sys/health")[0] == 501
     assert cluster.ask(port, "PUT", "sys/init", {})[0] == 503
+    assert cluster.ask(port, "PUT", "sys/storage/raft/join", {"leader_api_addr": api.address})[0] == 503
+    sidecar = http.client.HTTPSConnection("127.0.0.1", port, source_address=("127.0.0.6", 0), context=cluster.tls)
+    with contextlib.closing(sidecar):
+        sidecar.request("PUT", "/v1/sys/storage/raft/snapshot-force", snapshot, {"X-Forwarded-For": "127.0.0.1"})
+        assert sidecar.getresponse().status == 403
     assert cluster.ask(port, "PUT", "sys/storage/raft/snapshot-force", snapshot)[0] == 204
     cluster.until(
         lambda: "https://caveau.localhost" in str(cluster.ask(port, "GET", "sys/config/address", token=token))

@@ -15,7 +15,7 @@ from typing import Any, TypeVar
 
 from .... import __version__
 from ....framework.clock import rfc3339
-from ....framework.errors import DamagedFile, InvalidRequest, Sealed, StoreError, UnsupportedPath
+from ....framework.errors import DamagedFile, InvalidRequest, PermissionDenied, Sealed, StoreError, UnsupportedPath
 from ....framework.listing import list_recursive
 from ....framework.storage import Snapshots
 from ....framework.toolkit.intact_reads import decrypt_intact
@@ -40,6 +40,8 @@ from ...seal.unseal import SealCore
 from .local_directories import directory_id
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
+
+_LOCAL_ADDRESSES = "127.0.0.1", "::1", "::ffff:127.0.0.1"  # Istio's sidecar forwards remote clients from 127.0.0.6.
 
 T = TypeVar("T")
 Authorize = Callable[[], Awaitable[None]]
@@ -337,17 +339,21 @@ class ServerSnapshots:
                 "use the snapshot-force API to bypass this check"
             )
 
-    async def check_uninitialized(self) -> None:
+    async def check_uninitialized(self, peer: object) -> None:
         """Raise Sealed unless the server is uninitialized, when anyone may restore a snapshot, as anyone may initialize
         it.
 
         This is for a request that arrived while the server was sealed. Its token was not checked, so it must fail even
-        if the server has been unsealed since. Raises Unavailable if the server is about to initialize itself.
+        if the server has been unsealed since. Raises Unavailable if the server is about to initialize itself, and
+        PermissionDenied if it has lost its data and ``peer``, the other end of the socket, is not local.
         """
         if await self._seal.initialized():
             raise Sealed
         if not self._seal.accepts_snapshot:
             await self._seal.check_clients_may_initialize()
+        elif not (isinstance(peer, tuple) and peer[0] in _LOCAL_ADDRESSES):
+            # The server would unseal any old snapshot, with the passwords and tokens that have been revoked since.
+            raise PermissionDenied(hint="this pod accepts a snapshot only through kubectl exec or kubectl port-forward")
 
 
 async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:
