@@ -6,6 +6,7 @@ import os
 import subprocess
 
 import pytest
+import yaml
 from caveau.tests.support.kube_apiserver import _ADMIN_TOKEN, kube_apiserver
 
 from .rendered import CHART, config
@@ -13,26 +14,54 @@ from .rendered import CHART, config
 pytestmark = pytest.mark.long
 
 
-def test_an_upgrade_neither_opens_nor_closes_key_share_operations(tmp_path):
-    with kube_apiserver() as cluster:
-        (tmp_path / "ca.pem").write_text(cluster.ca)
-        environment = {
-            "HELM_KUBEAPISERVER": cluster.address,
-            "HELM_KUBETOKEN": _ADMIN_TOKEN,
-            "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
-            "HOME": str(tmp_path),
-            "PATH": os.environ["PATH"],
-        }
+@pytest.fixture(scope="module")
+def cluster():
+    with kube_apiserver() as server:
+        yield server
 
-        def setting_after(command, *values):
-            argv = ["helm", command, "caveau", CHART, "--namespace=test", "--set=tls.secretName=own", *values]
-            subprocess.run(argv, env=environment, check=True, timeout=120)
-            text = cluster("GET", "/api/v1/namespaces/test/configmaps/caveau")["data"]["caveau.hcl"]
-            return config(text, tmp_path).enable_unauthenticated_access
 
-        assert setting_after("install") == ()
-        assert setting_after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
-        assert setting_after("upgrade") == ()
-        # Like the configuration of an older release, this one lacks the chart's own setting.
-        assert setting_after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
-        assert setting_after("upgrade") is None
+@pytest.fixture
+def helm(cluster, tmp_path):
+    (tmp_path / "ca.pem").write_text(cluster.ca)
+    environment = {
+        "HELM_KUBEAPISERVER": cluster.address,
+        "HELM_KUBETOKEN": _ADMIN_TOKEN,
+        "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
+        "HOME": str(tmp_path),
+        "PATH": os.environ["PATH"],
+    }
+    return lambda *arguments: subprocess.check_output(
+        ["helm", *arguments, CHART, "--namespace=test"], env=environment, text=True, timeout=120
+    )
+
+
+def test_an_installation_needs_no_hook_and_an_upgrade_never_renders_another_key(cluster, helm):
+    path = "/api/v1/namespaces/test/secrets/plain-caveau-keys"
+    helm("install", "plain")  # No Job could finish here.
+    keys = cluster("GET", path)["data"]
+    helm("upgrade", "plain")
+    assert cluster("GET", path)["data"] == keys
+    cluster("DELETE", path)
+    assert "unseal.key:" not in helm("upgrade", "plain", "--dry-run=server", "--set=seal.generate=true")
+
+
+def test_a_key_from_a_rendering_with_cluster_access_stays_in_the_next_one(cluster, helm):
+    arguments = "template", "applied", "--dry-run=server", "--take-ownership", "--show-only=templates/secrets.yaml"
+    secrets = list(yaml.safe_load_all(helm(*arguments)))
+    for secret in secrets:
+        cluster("POST", "/api/v1/namespaces/test/secrets", secret)
+    assert [secret["data"] for secret in yaml.safe_load_all(helm(*arguments))] == [secret["data"] for secret in secrets]
+
+
+def test_an_upgrade_neither_opens_nor_closes_key_share_operations(cluster, helm, tmp_path):
+    def setting_after(command, *values):
+        helm(command, "caveau", "--set=tls.secretName=own", *values)
+        text = cluster("GET", "/api/v1/namespaces/test/configmaps/caveau")["data"]["caveau.hcl"]
+        return config(text, tmp_path).enable_unauthenticated_access
+
+    assert setting_after("install") == ()
+    assert setting_after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
+    assert setting_after("upgrade") == ()
+    # Like the configuration of an older release, this one lacks the chart's own setting.
+    assert setting_after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
+    assert setting_after("upgrade") is None

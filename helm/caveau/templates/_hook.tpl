@@ -6,8 +6,20 @@
 {{- toJson $names }}
 {{- end }}
 
-{{/* The argument of the hook: see cli/setup/chart_hook.py. */}}
-{{- define "caveau.hookPlan" -}}
+{{/*
+Whether Helm creates the missing Secrets itself, which needs no hooks, no permission to create Roles, and no particular
+image. That is safe only if Helm sees the cluster, where even an empty list has fields, and no server needs a lost key.
+*/}}
+{{- define "caveau.rendersSecrets" -}}
+{{- $namespace := include "caveau.namespace" . }}
+{{- if and (not (include "caveau.setup" .)) (lookup "v1" "Service" $namespace "") }}
+{{- $name := include "caveau.fullname" . }}
+{{- if not (or (lookup "apps/v1" "StatefulSet" $namespace $name) (lookup "v1" "Pod" $namespace (printf "%s-0" $name))) }}true{{ end }}
+{{- end }}
+{{- end }}
+
+{{/* The DNS names of the generated certificate, as a JSON array. */}}
+{{- define "caveau.hostNames" -}}
 {{- $short := include "caveau.fullname" . }}
 {{- $host := include "caveau.host" . }}
 {{- $nodes := include "caveau.nodes" . }}
@@ -15,7 +27,14 @@
 {{- range list "-active" "-standby" "-ui" }}
 {{- $names = append $names (printf "%s.%s.svc" (include "caveau.named" (list $ .)) (include "caveau.namespace" $)) }}
 {{- end }}
-{{- $names = concat $names (list $nodes (printf "*.%s" $nodes) (printf "*.%s" (include "caveau.internal" .)) "127.0.0.1" "::1") }}
+{{- $names = concat $names (list $nodes (printf "*.%s" $nodes) (printf "*.%s" (include "caveau.internal" .))) }}
+{{- toJson (uniq $names) }}
+{{- end }}
+
+{{/* The argument of the hook: see cli/setup/chart_hook.py. */}}
+{{- define "caveau.hookPlan" -}}
+{{- $short := include "caveau.fullname" . }}
+{{- $names := concat (include "caveau.hostNames" . | fromJsonArray) (list "127.0.0.1" "::1") }}
 {{- $secrets := include "caveau.generatedSecrets" . | fromJson }}
 {{- $labels := merge (include "caveau.selector" . | fromYaml) (default dict .Values.global.commonLabels) }}
 {{- $record := and (include "caveau.setup" .) (include "caveau.record" .) }}

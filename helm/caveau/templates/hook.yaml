@@ -1,12 +1,12 @@
 {{/*
-Creates the missing Secrets in the cluster, so that no rendering contains a new key. Helm and Flux skip this if the
+Creates the missing Secrets in the cluster, so that `helm template` prints no new key. Helm and Flux skip this if the
 Secrets exist, and Argo CD runs it before each sync. With `kubectl apply`, the pods wait for their Secrets.
 */}}
 {{- $namespace := include "caveau.namespace" . }}
 {{- $secrets := include "caveau.generatedSecrets" . | fromJson }}
 {{- $needed := false }}
 {{- range $secrets }}{{ if not (lookup "v1" "Secret" $namespace .) }}{{ $needed = true }}{{ end }}{{ end }}
-{{- if $needed }}
+{{- if and $needed (not (include "caveau.rendersSecrets" .)) }}
 {{- $name := include "caveau.named" (list . "-hook") }}
 {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
 {{- $metadata := include "caveau.metadata" (list . "-hook" (merge (dict "helm.sh/hook-weight" "-1") $hook) nil) }}
