@@ -24,7 +24,7 @@ def print_manifests(run: Invocation, machine_path: str, mount: dict[str, str]) -
     chosen = run.flags.get_string("server-address") or os.environ.get(_ADDRESS_VARIABLE)
     address, ca_pem = chosen or link_base(run), ""
     if chosen or address == settings.address.text + settings.address.prefix:  # A proxy may have another CA.
-        ca_pem = read_text(settings.tls.ca_cert) if settings.tls.ca_cert else settings.tls.ca_cert_pem
+        ca_pem = _trusted_ca(run)
     with run.on_error(f'Error creating the manifests (to try again, run "caveau machine manifests {name}")'):
         body = mount | {"address": address, "ca_cert": ca_pem}
         data = extract_data(run, run.client.write(f"{machine_path}/manifests", body))
@@ -41,3 +41,12 @@ def print_manifests(run: Invocation, machine_path: str, mount: dict[str, str]) -
         f"caveau machine manifests {name}"
     )
     return run.echo(data["manifests"].rstrip("\n"))
+
+
+def _trusted_ca(run: Invocation) -> str:
+    """Of a directory, only ``ca.crt`` counts, because in the chart's pod it also has the certificate and its key."""
+    tls = run.client.settings.tls
+    if tls.ca_cert:
+        return read_text(tls.ca_cert)
+    path = os.path.join(tls.ca_path, "ca.crt")
+    return tls.ca_cert_pem or (read_text(path) if tls.ca_path and os.path.isfile(path) else "")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import datetime
 import json
 import re
@@ -221,3 +222,15 @@ def test_a_code_for_the_servers_own_port_requires_its_ca(caveau, add, site):
     assert not requires_own_ca("-ca=system")
     code = caveau("machine", "new-code", "strict", "-field=join_code", "-ca=server").out
     assert "must start with https" in caveau("machine", "join", f"-address={site[0].address}", stdin=code).err
+
+
+@pytest.mark.usefixtures("add")
+def test_manifests_have_the_ca_from_the_directory_of_a_tls_secret(caveau, site, certificate, tmp_path, monkeypatch):
+    ca = Path(certificate.cert).read_bytes()
+    (tmp_path / "ca.crt").write_bytes(ca)
+    monkeypatch.setenv("VAULT_CAPATH", str(tmp_path))
+    monkeypatch.setenv("CAVEAU_SERVICE_ADDR", site[2])
+    caveau("auth", "enable", "kubernetes")
+    manifests = caveau("machine", "add", "pod", "-service-account=shop/pod", "-read=secret/apps/immich").out
+    caveau("machine", "remove", "pod")
+    assert f"caBundle: {base64.b64encode(ca).decode()}" in manifests
