@@ -104,6 +104,7 @@ nav:
       - raft.md
       - commit-latency.md
       - experiments.md
+      - break-raft.md
       - experiment-examples.md
       - experiment-language.md
       - failover-time.md

@@ -14,6 +14,7 @@ from ..cli.command import Arity, Command
 from ..cli.errors import CommandError
 from ..cli.flags import Flag
 from ..cli.invocation import Invocation
+from .experiments.variants import VARIANTS
 
 if TYPE_CHECKING:
     from .study import Findings
@@ -94,7 +95,15 @@ _FLAGS = (
         "search",
         "bool",
         "Simulate random experiments until one violates safety or progress. Then shrink it, explain it, and save it "
-        "as FILE, which must be new. Can be combined with -seed, -runs (by default 100), -maximize and -page.",
+        "as FILE, which must be new. Can be combined with -seed, -runs (by default 1000, or 100 with -maximize), "
+        "-break, -maximize and -page.",
+    ),
+    Flag(
+        "break",
+        "string",
+        f"Break one rule of Raft in the simulated nodes: {', '.join(VARIANTS)}. Requires -search, or -seed and an "
+        'experiment file. "none" restores the rule that the file breaks.',
+        placeholder="variant",
     ),
     Flag(
         "maximize",
@@ -124,12 +133,16 @@ def lab(run: Invocation) -> int:
     if run.flags.get_bool("search"):
         from .search_command import run_search
 
-        others = {flag.name for flag in _FLAGS} - {"search", "maximize", "seed", "runs", "page"}
+        others = {flag.name for flag in _FLAGS} - {"search", "break", "maximize", "seed", "runs", "page"}
         if len(run.args) > 1 or not run.is_table or any(map(run.flags.is_set, others)):
-            raise CommandError("-search prints text, and accepts only -seed, -runs, -maximize, -page and one file.", 1)
+            raise CommandError(
+                "-search prints text, and accepts only -seed, -runs, -break, -maximize, -page and one file.", 1
+            )
         return run_search(run)
     if run.flags.is_set("maximize"):
         raise CommandError("-maximize requires -search.", 1)
+    if run.flags.is_set("break") and len(run.args) != 1:
+        raise CommandError("-break requires -search or an experiment file.", 1)
     if run.flags.get_bool("figure16"):
         others = {flag.name for flag in _FLAGS} - {"figure16", "runs", "disk-delay", "pictures"}
         if run.args or not run.is_table or any(map(run.flags.is_set, others)):
@@ -290,7 +303,9 @@ LAB = Command(
     "    $ caveau lab -page=failover.html failover.txt\n\n"
     "Run the experiment as a deterministic simulation. A simulated run is much faster than a real one, so you can\n"
     "repeat the experiment many times to find rare failures:\n\n"
-    "    $ caveau lab -seed=1 -runs=1000 failover.txt",
+    "    $ caveau lab -seed=1 -runs=1000 failover.txt\n\n"
+    "Break one rule of Raft, and search for the failure that the rule prevents:\n\n"
+    "    $ caveau lab -search -break=commit-old-term -page=found.html found.txt",
     summary="Measure the commit latency of a Raft cluster", usage="[options] [FILE]", arity=Arity(0, 2), flags=_FLAGS,
     formats=True,
 )  # fmt: skip

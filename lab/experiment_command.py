@@ -20,7 +20,7 @@ from .experiments.outcomes import Outcome, summarize_runs
 from .experiments.report import build_report, compare_programs, compare_reports, load
 from .experiments.run import Run
 from .experiments.run_summary import describe_run
-from .experiments.vocabulary import ACTIONS
+from .experiments.vocabulary import ACTIONS, SIMULATED_ACTIONS
 
 Await = Callable[[Coroutine[Any, Any, None]], None]
 """Runs a coroutine that signals can cancel."""
@@ -37,8 +37,7 @@ def parse_with_flags(run: Invocation, text: str = "", name: str = "") -> Experim
         if run.flags.is_set(setting)
     }
     flags |= {setting: str(run.flags.get_int(setting)) for setting in ("nodes", "size") if run.flags.is_set(setting)}
-    if run.flags.get_string("loss"):
-        flags["loss"] = run.flags.get_string("loss")
+    flags |= {setting: value for setting in ("loss", "break") if (value := run.flags.get_string(setting))}
     try:
         parsed = parse_experiment(text, name, flags)
     except ExperimentErrors as errors:
@@ -123,9 +122,11 @@ def _check_support(parsed: Experiment, programs: list[str], *, simulates: bool) 
         raise CommandError(f"{unsupported[0]} cannot be used with -program, because it needs bare Raft nodes", 1)
     if programs and parsed.max_election:
         raise CommandError("a range of election timeouts cannot be used with -program. Give only the minimum", 1)
-    if not simulates and (parsed.triggers or "clock-rate" in parsed.keywords):
-        feature = "a trigger" if parsed.triggers else "clock-rate"
-        raise CommandError(f"{feature} works only in a simulation. Add -seed=1", 1)
+    features = {"a trigger": parsed.triggers, "break": parsed.variant, "stress": parsed.stresses}
+    simulated = [name for name, value in features.items() if value]
+    simulated += sorted(parsed.keywords & {"clock-rate", "power-cut", *SIMULATED_ACTIONS})
+    if simulated and not simulates:
+        raise CommandError(f"{simulated[0]} works only in a simulation. Add -seed=1", 1)
     if not simulates and parsed.expects_progress:
         raise CommandError("expect progress works only in a simulation. Add -seed=1", 1)
     if programs and any(expectation.measure == "leaderless" for expectation in parsed.expectations):

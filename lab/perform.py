@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from bisect import insort
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from operator import itemgetter
 from typing import Any, Protocol
@@ -17,14 +17,14 @@ from .experiments.conditions import ActiveStatement, Conditions
 from .experiments.experiment import Clients, Experiment, Statement
 from .experiments.run import Fault, Firing, Period, Phase, Run
 from .experiments.statements import LINK_KEYWORDS
-from .experiments.vocabulary import ACTIONS
+from .experiments.vocabulary import ACTIONS, LINK_ACTIONS, SIMULATED_ACTIONS
 from .shape import Link
 
 _SETTLE_SECONDS = 1.0  # for a cluster to adapt to its links and disks
 _FIRST_READER_ID = 1_000_000
 _MAX_SUDDEN_DELAY_SECONDS = 0.25
 """The one-way delay to which a cluster can adapt in one step without losing its leader."""
-_FAULT_KEYWORDS = ("partition", "drop", "pause", "kill", "clock-rate")
+_FAULT_KEYWORDS = ("partition", "drop", "pause", "kill", "power-cut", "clock-rate")
 
 
 class System(Protocol):
@@ -83,7 +83,20 @@ class EventSource(Protocol):
         ...
 
 
-SetClockRate = Callable[[str, float], None]
+class Simulator(Protocol):
+    """Injects the faults that real nodes do not support."""
+
+    def start(self, began: float) -> None: ...
+
+    def set_clock_rate(self, node: str, rate: float) -> None: ...
+
+    def cut_power(self, node: str) -> None:
+        """Discard what a killed node has not flushed."""
+        ...
+
+    def act_on_links(self, action: str, links: Iterable[tuple[str, str]]) -> None: ...
+
+    def act_on_node(self, action: str, node: str, leader: str) -> None: ...
 
 
 async def perform(
@@ -92,23 +105,23 @@ async def perform(
     settle_seconds: float = _SETTLE_SECONDS,
     *,
     events: EventSource | None = None,
-    set_clock_rate: SetClockRate | None = None,
+    simulator: Simulator | None = None,
 ) -> Run:
     """Run an experiment after ``settle_seconds`` of warm-up, remove all faults, and return the record of the run.
 
-    Triggers need ``events``, and ``clock-rate`` needs ``set_clock_rate``. Only a simulation can provide them.
+    Triggers need ``events``, and some faults need ``simulator``. Only a simulation can provide them.
     """
-    return await _ExperimentRunner(experiment, system, events, set_clock_rate).perform(settle_seconds)
+    return await _ExperimentRunner(experiment, system, events, simulator).perform(settle_seconds)
 
 
 class _ExperimentRunner:
     """The state of one running experiment."""
 
     def __init__(
-        self, experiment: Experiment, system: System, events: EventSource | None, set_clock_rate: SetClockRate | None
+        self, experiment: Experiment, system: System, events: EventSource | None, simulator: Simulator | None
     ) -> None:
         self._experiment, self._system, self._run = experiment, system, Run(experiment)
-        self._events, self._set_clock_rate = events, set_clock_rate
+        self._events, self._simulator = events, simulator
         self._conditions = Conditions(experiment)
         self._time = asyncio.get_running_loop().time
         self._began = 0.0
@@ -118,6 +131,7 @@ class _ExperimentRunner:
         self._drops: dict[tuple[str, str], set[str]] = {}
         self._earlier_rows: list[Sequence[Any]] = []
         self._killed: set[str] = set()
+        self._powerless: set[str] = set()
         self._paused: set[str] = set()
         self._since: dict[ActiveStatement, float | None] = {}  # None for a setting that is not a fault
         self._size = next(int(setting.value) for setting in experiment.settings if setting.about == "size")
@@ -130,6 +144,8 @@ class _ExperimentRunner:
         await self._settle(settle_seconds)
         self._earlier_rows = [row for row in system.drain_rows() if row[0] in CONTEXT_ROWS]
         self._began = self._time()
+        if self._simulator:
+            self._simulator.start(self._began)
         self._since = {
             active: 0.0 if active.statement.about in _FAULT_KEYWORDS else None for active in conditions.active
         }
@@ -189,8 +205,14 @@ class _ExperimentRunner:
         groups = conditions.resolve(statement.groups, leader)
         now = self._time() - self._began
         self._run.faults.append(Fault(now, now, ActiveStatement(statement, groups).text))
+        if self._simulator and statement.about in LINK_ACTIONS:
+            self._simulator.act_on_links(statement.about, conditions.pairs(ActiveStatement(statement, groups)))
+            return
         for node in groups[0]:
             match statement.about:
+                case action if action in SIMULATED_ACTIONS:
+                    assert self._simulator
+                    self._simulator.act_on_node(action, node, leader)
                 case "timeout":
                     await cluster.time_out(node)
                 case "transfer":
@@ -227,9 +249,9 @@ class _ExperimentRunner:
         return None
 
     def _set_clock_rates(self, rates: Mapping[str, float]) -> None:
-        if self._set_clock_rate:
+        if self._simulator:
             for node, rate in rates.items():
-                self._set_clock_rate(node, rate)
+                self._simulator.set_clock_rate(node, rate)
 
     async def _apply(self) -> None:
         """Bring the cluster's links, disks, nodes and clients in line with the current conditions."""
@@ -252,6 +274,10 @@ class _ExperimentRunner:
             await system.resume(node)
         for node in sorted(conditions.killed - self._killed):
             await system.kill(node)
+        for node in sorted(conditions.powerless - self._powerless):
+            assert self._simulator
+            self._simulator.cut_power(node)
+        self._powerless = conditions.powerless
         for node in sorted(self._killed - conditions.killed):
             await system.restart(node)
         for node in sorted(paused - self._paused):
@@ -324,7 +350,7 @@ class _ExperimentRunner:
             await system.recover()
         except TimeoutError:
             # A real cluster may only be on a busy machine. A simulated one, which has its own clocks, has failed.
-            if not (self._experiment.alters_cluster or self._set_clock_rate):
+            if not (self._experiment.alters_cluster or self._simulator):
                 raise
             values = None
         else:

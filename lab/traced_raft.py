@@ -225,6 +225,10 @@ class TracedDriver(Driver):
     def raft(self) -> TracedRaft:
         return cast("TracedRaft", self._raft)
 
+    @property
+    def is_flushing(self) -> bool:
+        return self._supervisor.node_loop is not None and self.raft.log.flush_in_progress
+
     def wake(self) -> None:
         """Request a cycle, if the node is open."""
         if self._supervisor.node_loop is not None:

@@ -21,13 +21,14 @@ Times are from the machine's monotonic clock.
 
 from __future__ import annotations
 
-from bisect import bisect_left, bisect_right
+from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
+from .client_history import check_reads, check_writes
 from .history import assemble_states, check_leader_completeness, leader_changes
 from .run import STAGES, Decision, Delivery, LeaderChange, Message, NodeState, Read, Run, Stages, View, Violation, Write
 
@@ -89,7 +90,7 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
             case "failed":
                 at, node, reason = fields
                 when = f"at {at - began:.3f} s" if at - began < end else "after the experiment"
-                run.violations.append(Violation(f"{node} has halted", 1, f"{when}: {reason}"))
+                run.violations.append(Violation(f"{node} has halted", 1, f"{when}: {reason}", at - began))
     run.messages = sorted(
         (
             message._replace(sent=message.sent - began, received=message.received and message.received - began)
@@ -111,9 +112,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.violations[:0] = check_leader_completeness(states)  # first, because it is the cause if a node has halted
     if values is None:
         run.violations.append(Violation("the cluster did not recover", 1, "even after all faults had ended"))
-    else:
-        run.violations += _check_lost_writes(run, [value - began for value in values])
-    run.violations += _check_stale_reads(run)
+    run.violations += check_writes(run, states, None if values is None else [value - began for value in values])
+    run.violations += check_reads(run)
     # Requests that finished after the end did so without faults, so they are dropped.
     run.writes = [write for write in run.writes if write.ended < end]
     run.reads = [read for read in run.reads if read.ended < end]
@@ -177,38 +177,3 @@ def _find_sent(sent: Iterable[Message], arrived: Message, connected_at: float) -
 def _is_same_message(message: Message, arrived: Message) -> bool:
     """Return whether two messages are equal apart from their times and durations."""
     return not message.dropped and message[:3] == arrived[:3] and message[5:10] == arrived[5:10]
-
-
-def _check_lost_writes(run: Run, values: Sequence[float]) -> list[Violation]:
-    """Return a violation if an acknowledged write is missing from the final values."""
-    last: dict[int, float] = {}
-    for write in run.writes:
-        if write.entry:
-            last[write.client] = max(last.get(write.client, 0.0), write.began)
-    lost = sorted(began for writer, began in last.items() if values[writer] < began - 1e-6)
-    return [Violation("an acknowledged write was lost", len(lost), f"at {lost[0]:.3f} s")] if lost else []
-
-
-def _check_stale_reads(run: Run) -> list[Violation]:
-    """Return a violation if a read returned an older value than one that was acknowledged before the read started."""
-    ends: defaultdict[int, list[float]] = defaultdict(list)
-    begins: defaultdict[int, list[float]] = defaultdict(list)
-    for write in run.writes:  # sorted by end time
-        if write.entry:
-            ends[write.client].append(write.ended)
-            begins[write.client].append(max([write.began, *begins[write.client][-1:]]))
-    stale_reads: list[Read] = []
-    for read in run.reads:
-        before = bisect_left(ends[read.writer], read.began)
-        if read.entry and before and read.found < begins[read.writer][before - 1] - 1e-6:
-            stale_reads.append(read)
-    if not stale_reads:
-        return []
-    first = min(stale_reads, key=lambda read: read.began)
-    location = f"at {first.began:.3f} s on {first.node}"
-    states = {state.node: state for state in run.states if state.at <= first.began}
-    if (own := states.get(first.node)) and own.role == "leader":
-        newest = max((state for state in states.values() if state.role == "leader"), key=lambda state: state.term)
-        if newest is not own:
-            location += f", whose lease had not expired on its own clock although {newest.node} was already leader"
-    return [Violation("a read returned a stale value", len(stale_reads), location)]

@@ -9,7 +9,7 @@ from itertools import permutations
 from ..shape import Link
 from .experiment import Clients, Experiment, Group, Statement
 
-_ENDED_BY_KEYWORD = {"heal": ("partition", "drop"), "resume": ("pause",), "restart": ("kill",)}
+_ENDED_BY_KEYWORD = {"heal": ("partition", "drop"), "resume": ("pause",), "restart": ("kill", "power-cut")}
 """Maps a keyword to the kinds of statement that it ends."""
 
 
@@ -64,7 +64,7 @@ class Conditions:
                 for active in self.active
                 if active.statement.about not in ended or (groups and active.groups[0][0] not in groups[0])
             ]
-        elif statement.about in ("pause", "kill"):
+        elif statement.about in ("pause", "kill", "power-cut"):
             # one per node, so that each can be ended separately
             self.active += [ActiveStatement(statement, ((node,),)) for node in groups[0]]
         else:
@@ -75,6 +75,11 @@ class Conditions:
         """Deactivate a statement, and recompute the conditions from those that remain active."""
         self.active = [active for active in self.active if active.statement is not statement]
         self._recompute()
+
+    @property
+    def powerless(self) -> set[str]:
+        """The ``killed`` nodes that have also lost their power."""
+        return {active.groups[0][0] for active in self.active if active.statement.about == "power-cut"}
 
     def resolve(self, groups: tuple[Group, ...], leader: str) -> tuple[Group, ...]:
         """Replace roles such as ``leader`` and ``others`` in the groups with node names."""
@@ -123,7 +128,7 @@ class Conditions:
                     self.clock_rates |= dict.fromkeys(nodes, value)
                 case "pause":
                     self.paused |= set(nodes)
-                case "kill":
+                case "kill" | "power-cut":
                     self.killed |= set(nodes)
                 case "writers":
                     self.writers = active.statement.clients

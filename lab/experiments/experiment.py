@@ -122,11 +122,17 @@ class Experiment:
     triggers: tuple[Trigger, ...] = ()
     expects_progress: bool = False
     """Whether a violation of progress fails a run, instead of only being reported."""
+    variant: str = ""
+    """The name from ``VARIANTS`` of the rule that is broken, if any."""
+    stresses: frozenset[str] = frozenset()
+    """Names from ``STRESSES``."""
 
     @property
     def can_check_progress(self) -> bool:
-        """Progress is promised only with the default rules, timeouts and clocks."""
-        return not (self.switched_off or any(self.timeouts) or "clock-rate" in self.keywords)
+        """Progress is promised only with the default rules, timeouts and clocks. Its bounds do not allow for the
+        other statements here."""
+        unbounded = self.keywords & {"clock-rate", "stall", "corrupt-state", "demote"}
+        return not (self.switched_off or any(self.timeouts) or self.stresses or unbounded)
 
     @property
     def timeouts(self) -> tuple[float, float, float]:

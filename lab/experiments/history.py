@@ -71,15 +71,15 @@ def leader_changes(states: Iterable[NodeState]) -> Iterator[LeaderChange]:
 
 def check_leader_completeness(states: Iterable[NodeState]) -> list[Violation]:
     """Return a violation if a node has won an election without an entry that was committed in an earlier term."""
-    lost: dict[tuple[int, int | None], str] = {}
+    lost: dict[tuple[int, int | None], tuple[str, float]] = {}
     for before, leader, committed in _transitions(states):
         if not _has_won(before, leader) or leader.term <= committed.term:
             continue
         if index := _first_difference(committed, leader, committed.commit):
             term = committed.term_at(index)
             description = f"{leader.node} became leader at {leader.at:.3f} s without entry {index} of term {term}"
-            lost.setdefault((index, term), description)
-    return [Violation("a committed entry was lost", len(lost), next(iter(lost.values())))] if lost else []
+            lost.setdefault((index, term), (description, leader.at))
+    return [Violation("a committed entry was lost", len(lost), *next(iter(lost.values())))] if lost else []
 
 
 def overwrites(states: Iterable[NodeState]) -> Iterator[Overwrite]:
@@ -116,6 +116,9 @@ def node_events(run: Run) -> Iterator[NodeEvent]:
             yield NodeEvent(after.at, "recover", f"{after.node} {change}", is_major=True)
         if after.role == "leader" and after.commit > before.commit and (after.node, after.commit) not in writes:
             yield _commit_event(after)
+    for violation in run.violations:
+        if violation.at < run.experiment.end:
+            yield NodeEvent(violation.at, "violation", f"Violation: {violation}")
     yield from map(_overwrite_event, overwrites(run.states))
     for at, text in dict.fromkeys((firing.at, firing.text) for firing in run.firings):
         yield NodeEvent(at, "fault", f"trigger: {text}", is_major=True)

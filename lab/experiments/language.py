@@ -28,7 +28,8 @@ from .statements import (
     parse_statement,
     suggestion,
 )
-from .vocabulary import ACTIONS, EVENTS, SWITCHES
+from .variants import VARIANTS
+from .vocabulary import ACTIONS, EVENTS, STRESSES, SWITCHES
 
 _AT = re.compile(r"at\s+(?P<at>\S+)(?:\s+for\s+(?P<long>\S+))?(?:\s+every\s+(?P<every>\S+))?", re.I)
 _WHEN = re.compile(
@@ -80,7 +81,8 @@ class _Reader:
         self._nodes: Group = parse_node_names(_DEFAULTS["nodes"])
         self._joining: Group = ()
         self._switches: dict[str, bool] = {}
-        self._title = ""
+        self._title = self._variant = ""
+        self._stresses: set[str] = set()
         self._timeouts = {"election": 0.0, "heartbeat": 0.0, "max_election": 0.0}
         self._global_settings = {
             keyword: parse_statement(f"{keyword} = {value}", self._nodes)
@@ -135,9 +137,14 @@ class _Reader:
             triggers=tuple(self._triggers),
             switched_off=tuple(name for name, is_on in self._switches.items() if not is_on),
             expects_progress=self._expects_progress,
+            variant=self._variant,
+            stresses=frozenset(self._stresses),
         )
         if experiment.expects_progress and not experiment.can_check_progress:
-            self._errors.append("expect progress: it requires the default rules, timeouts and clocks")
+            self._errors.append(
+                "expect progress: it requires the default rules, timeouts and clocks, "
+                "and no stress, stall, corrupt-state or demote"
+            )
         for expectation in experiment.expectations:
             if (keyword := MEASURES[expectation.measure].about) and keyword not in experiment.clients:
                 self._errors.append(f"{expectation.text}: the experiment has no {keyword}")
@@ -182,6 +189,10 @@ class _Reader:
             self._timeouts["election"], self._timeouts["max_election"] = _parse_election(value)
         elif keyword == "heartbeat":
             self._timeouts[keyword] = _parse_timeout(keyword, value, _MIN_HEARTBEAT_SECONDS)
+        elif keyword == "break":
+            self._variant = "" if value.lower() == "none" else _parse_choice("variant", value, VARIANTS)
+        elif keyword == "stress":
+            self._stresses.update(_parse_choice("stress", name.strip(), STRESSES) for name in value.split(","))
         elif keyword in SWITCHES:
             if value.lower() not in ("on", "off"):
                 raise StatementError(f"{keyword} must be on or off")
@@ -235,6 +246,12 @@ class _Reader:
                 )
             self._repeated.append((at, length, every, parsed))
         self._events.append(Event(at, parsed, at + length))
+
+
+def _parse_choice(kind: str, name: str, choices: Mapping[str, object]) -> str:
+    if name.lower() not in choices:
+        raise StatementError(f"unknown {kind} {name!r}{suggestion(name, choices)}")
+    return name.lower()
 
 
 def _parse_length(text: str | None, statement: Statement) -> float:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from typing import Any, NamedTuple
 
 from ..shape import Link
@@ -217,11 +218,13 @@ class View(NamedTuple):
 
 
 class Violation(NamedTuple):
-    """A violated Raft guarantee, with the number of occurrences and a description of the first."""
+    """A violated Raft guarantee, with the number of occurrences and a description of the first. ``at`` is the
+    time of that step, if a single step is to blame."""
 
     description: str
     times: int
     first: str
+    at: float = inf
 
     def __str__(self) -> str:
         return f"{self.description}: {self.first}" + f", and {self.times - 1:,} more" * (self.times > 1)

@@ -10,12 +10,14 @@ from operator import attrgetter, itemgetter
 
 from ..units import duration, enumeration
 from .campaigns import campaigns
+from .client_history import has_harmed_clients
 from .experiment import Expectation
 from .history import MIN_STALL_SECONDS, node_events
 from .leaderless import describe_timeouts, describe_vacancies
 from .measures import MEASURES, SECONDS
 from .progress import describe_traffic
 from .run import NodeState, Run
+from .variants import VARIANTS
 from .waits import describe_lags, describe_waits
 
 NO_VIOLATION_NOTE = "The safety checks found no violation."
@@ -53,6 +55,7 @@ def describe_run(run: Run) -> list[str]:
     verdict = [] if run.violations else [NO_VIOLATION_NOTE]
     parts = [[experiment.title], events, conclusions(run) + verdict, figures, [stall_note(run)]]
     parts += [describe_waits(run), describe_timeouts(run), describe_traffic(run), describe_lags(run), failures(run)]
+    parts.append(describe_variant(run))
     return [text for lines in parts if (text := "\n".join(lines))]
 
 
@@ -67,7 +70,9 @@ def conclusions(run: Run) -> list[str]:
 
 
 def _changes_membership(run: Run) -> bool:
-    return bool(run.states) and not {"add", "remove", "lose-disk"}.isdisjoint(run.experiment.keywords)
+    return bool(run.states) and not {"add", "remove", "promote", "demote", "lose-disk"}.isdisjoint(
+        run.experiment.keywords
+    )
 
 
 def _final_membership(run: Run) -> Iterator[str]:
@@ -91,6 +96,15 @@ def failures(run: Run) -> list[str]:
         for expectation in unmet_expectations(run)
     ]
     return [*unmet, *map(str, run.violations)]
+
+
+def describe_variant(run: Run) -> list[str]:
+    """Name the rule that the experiment breaks, and say so if its clients have been lucky."""
+    if not (name := run.experiment.variant):
+        return []
+    was_lucky = bool(run.violations) and not has_harmed_clients(run)
+    luck = ["The checks found no lost write and no stale read in this run."] * was_lucky
+    return [*luck, f"Broken rule ({name}): {VARIANTS[name]}"]
 
 
 def stall_note(run: Run) -> str:

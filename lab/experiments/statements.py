@@ -10,7 +10,7 @@ from itertools import takewhile
 from ...cli import durations
 from .experiment import TRIGGERING_NODE, Clients, Group, Statement
 from .message_summary import MESSAGE_TYPES
-from .vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, SWITCHES
+from .vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, LINK_ACTIONS, SWITCHES
 
 MAX_NODES = 9
 _MAX_CLIENTS = 1000
@@ -24,9 +24,9 @@ _MIN_CLOCK_RATE, _MAX_CLOCK_RATE = 0.01, 10
 
 EXAMPLES = {name: ", or ".join(keyword.examples) for name, keyword in (CONDITIONS | ACTIONS).items()}
 """An example for each keyword, for error messages."""
-_FAULTS = ("partition", "drop", "pause", "kill", "resume", "restart", "heal", *ACTIONS)
-LINK_KEYWORDS = ("rtt", "jitter", "loss", "bandwidth", "partition", "drop")
-_NODE_KEYWORDS = ("disk-delay", "clock-rate", "pause", "kill", "resume", "restart", *ACTIONS)
+_FAULTS = ("partition", "drop", "pause", "kill", "power-cut", "resume", "restart", "heal", *ACTIONS)
+LINK_KEYWORDS = ("rtt", "jitter", "loss", "bandwidth", "partition", "drop", *LINK_ACTIONS)
+_NODE_KEYWORDS = ("disk-delay", "clock-rate", "pause", "kill", "power-cut", "resume", "restart", *ACTIONS)
 _ROLES = ("leader", "follower", "followers", "all")
 _NAME = re.compile(r"[A-Za-z][\w.-]{0,31}", re.ASCII)
 _SIZE = re.compile(r"(\d{1,9})\s*([KM]?)i?B?", re.I)

@@ -20,6 +20,8 @@ DECLARATIONS = {
         "time. A range does not grow. The leader lease is 5/8 of the minimum",
         "election = 800ms", "election = 150ms to 300ms"),
     "heartbeat": Keyword("The leader's heartbeat interval", "heartbeat = 100ms"),
+    "break": Keyword("[Break one rule](break-raft.md) on all nodes. Requires `-seed`", "break = unsaved-vote"),
+    "stress": Keyword("Make [rare situations](#stress-settings) common. Requires `-seed`", "stress = short-log"),
     "measure": Keyword("Measure only from this time on", "at 2s: measure"),
     "end": Keyword("End the experiment. By default, it ends 5 seconds after the last scheduled change", "at 30s: end"),
     "expect": Keyword(
@@ -57,8 +59,10 @@ CONDITIONS = {
         "drop AppendEntries n1 -> n2", "drop RequestVote"),
     "pause": Keyword("Suspend processes. Their connections stay open, and their clocks keep running", "pause leader"),
     "kill": Keyword("Kill processes, which closes their connections", "kill n4 n5"),
+    "power-cut": Keyword(
+        "Like `kill`, but each write that is not flushed yet is lost, torn or kept. Requires `-seed`", "power-cut all"),
     "resume": Keyword("End a `pause`", "resume n1"),
-    "restart": Keyword("End a `kill`", "restart n4 n5"),
+    "restart": Keyword("End a `kill` or a `power-cut`", "restart n4 n5"),
     "heal": Keyword("End every `partition` and `drop`", "heal"),
 }  # fmt: skip
 """The statements that are active for a time, and those that end them."""
@@ -83,8 +87,35 @@ ACTIONS = {
     "corrupt-disk": Keyword(
         "Kill a node, corrupt its log, and restart it. It [recovers from its peers](raft.md#a-lost-log-term-or-vote)",
         "corrupt-disk n3"),
+    "corrupt-state": Keyword(
+        "Damage a node's state machine. It notices within 300 ms, and requests a snapshot. Requires `-seed`",
+        "corrupt-state n3"),
+    "demote": Keyword(
+        "Ask the leader, once, to make a voter a learner, even if no quorum would remain. Requires `-seed`",
+        "demote n3"),
+    "promote": Keyword("Ask the leader, once, to make a learner a voter. Requires `-seed`", "promote n3"),
+    "disconnect": Keyword(
+        "Close the connections on the given links. The nodes notice, and reconnect. Requires `-seed`",
+        "disconnect n1 | others"),
+    "stall": Keyword(
+        "Block the connection that carries entries and snapshots until the nodes replace it. Heartbeats and votes "
+        "still arrive. Requires `-seed`",
+        "stall leader -> n2"),
 }  # fmt: skip
 """The statements that happen at one moment."""
+
+LINK_ACTIONS = ("disconnect", "stall")
+SIMULATED_ACTIONS = ("corrupt-state", "demote", "promote", *LINK_ACTIONS)
+
+STRESSES = {
+    "small-batches": "Each AppendEntries carries one entry, and few can be in flight",
+    "short-log": "Nodes keep about 6 applied entries in small files, and a snapshot has several chunks",
+    "erratic-disks": "Some disk operations take up to 100 ms longer",
+    "reordering": "Some messages are delayed by up to 50 ms, and later ones overtake them",
+    "fast-reconnect": "Nodes retry a connection within 100 ms instead of 2 seconds",
+    "mixed-timeouts": "Every second node has the timeouts of `performance_multiplier = 2`",
+}
+"""The values of ``stress``. Raft must be safe with all of them."""
 
 SWITCHES = {
     "pre-vote": "When its election timeout elapses, a node increments its term without asking whether it could win",

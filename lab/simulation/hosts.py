@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
@@ -53,6 +54,10 @@ class TimedDisk(SimulatedDisk, Stopwatch):
 
 
 class SimulatedStorage(NodeStorage):
+    commit_worker: SimulatedWorker
+    background_worker: SimulatedWorker
+    copy_worker: SimulatedWorker
+
     def __init__(self, node_id: str, disk: TimedDisk, state: State, segment_bytes: int) -> None:
         self._segment_bytes = segment_bytes
         self._node_id, self._simulated, self._state = node_id, disk, state
@@ -78,7 +83,7 @@ class SimulatedStorage(NodeStorage):
         try:
             self._log = self._recover_log()
         except StorageDamaged:
-            configuration = self._state.configuration
+            configuration = self._state.copied_configuration
             if all(voter.id == self._node_id for voter in configuration.voters):
                 raise
             self._simulated.files.clear()
@@ -104,7 +109,6 @@ class SimulatedStorage(NodeStorage):
 class SimulatedHost:
     """A ``Host`` that runs its node in a simulated process. ``engine`` and ``storage`` belong to the latest process."""
 
-    segment_bytes = 1 << 20
     clock_rate = 1.0
     """How fast the node's clock runs."""
 
@@ -116,14 +120,23 @@ class SimulatedHost:
         rng: random.Random,
         timeouts: Callable[[], Timeouts],
         raft_class: type[TracedRaft],
+        stresses: Collection[str] = (),
+        *,
+        may_lose_power: bool = False,
     ) -> None:
+        self.has_new_disk_damage = False
+        """Whether ``damage_disk`` was called since the node last opened its log."""
+        self._is_erratic, self._may_lose_power = "erratic-disks" in stresses, may_lose_power
+        has_short_log = "short-log" in stresses
+        self._segment_bytes = 4096 if has_short_log else 1 << 20
         self._raft_class = raft_class
         self._name, self._names, self._wires, self._rng, self._timeouts = name, names, wires, rng, timeouts
         self._disk = TimedDisk(rng)
-        self._state = State(Configuration())
+        self.state = State(Configuration(), padding=300_000, room=5) if has_short_log else State(Configuration())
         self._processes: list[Process] = []  # the last one is running, unless it was killed
         self._node: Node
         self._clock_offset = 0.0
+        self._opening: asyncio.Future[Any] | None = None
         self._frozen: Process | None = None
         self._pending_calls: set[asyncio.Future[Any]] = set()
         self._rows: list[tuple[Any, ...]] = []
@@ -133,10 +146,6 @@ class SimulatedHost:
         disk.
         """
         await asyncio.sleep(_STARTUP_SECONDS)
-        self.start_process()
-
-    def start_process(self) -> None:
-        """Create the node in a new simulated process immediately."""
         self._disk.took = 0.0
         self._processes.append(Process(self._disk.take_elapsed))
         self._node = self._processes[-1].context.run(self._create_node)
@@ -148,7 +157,12 @@ class SimulatedHost:
         clock, record = self._disk.clock, self._rows.append
         transport = SimulatedTransport(self._wires, self._names, self._name, clock)
         watched = TracingTransport(self._name, transport, record, clock)
-        self.storage = SimulatedStorage(self._name, self._disk, self._state, self.segment_bytes)
+        self.storage = SimulatedStorage(self._name, self._disk, self.state, self._segment_bytes)
+        if self._may_lose_power:
+            self.storage.commit_worker.head_start = lambda: SYNC_SECONDS[0] + self._disk.delay
+        if self._is_erratic:
+            for worker in (self.storage.commit_worker, self.storage.background_worker, self.storage.copy_worker):
+                worker.delay = lambda: self._rng.uniform(0, self._rng.choice((0.002, 0.002, 0.1)))
         self.engine = TracedDriver(
             self._name,
             Path(self._name),
@@ -175,10 +189,27 @@ class SimulatedHost:
         task = loop.create_task(getattr(self._node, method)(**arguments), context=context)
         task.add_done_callback(partial(_copy_result, result))
         self._pending_calls.add(result)
+        if method == "open":
+            self._opening = result
         try:
             return await result
         finally:
             self._pending_calls.discard(result)
+
+    @property
+    def is_opening(self) -> bool:
+        """Whether the node is still starting, which for a sole voter includes its election and first commit."""
+        return self._opening in self._pending_calls
+
+    def run(self, action: Callable[[TracedRaft], None]) -> None:
+        """Call ``action`` in the node's process without waiting for it, unless the node is not running."""
+
+        def run_and_wake() -> None:
+            with suppress(StoreError):  # the node is not open
+                action(self.engine.raft)
+                self.engine.wake()
+
+        asyncio.get_running_loop().call_soon(run_and_wake, context=self._processes[-1].context)
 
     async def set_disk_delay(self, delay: float) -> None:
         self._disk.delay = delay
@@ -208,23 +239,29 @@ class SimulatedHost:
         self._processes[-1].resume()
 
     async def kill(self) -> None:
-        self.crash(power=False)
-
-    def crash(self, *, power: bool) -> None:
-        """Kill the process, and fail all pending calls. If ``power`` is lost too, so are unsynced writes."""
+        """Kill the process, and fail all pending calls."""
         self._processes[-1].kill()
         self._wires.leave(self._names.index(self._name))
-        self._state.crash(power)
-        if power:
-            self._disk.cut_power(self._rng)
+        self.state.crash(power=False)
         for result in self._pending_calls:
             result.set_exception(RuntimeError("the node process exited"))
 
+    def cut_power(self) -> None:
+        """Interrupt the killed node's flush at a random operation, and lose or tear what is not synced."""
+        if self.has_new_disk_damage:
+            return  # the old process must not write to the replaced files
+        if self.engine.is_flushing:
+            self._disk.fail_after = self._rng.choice((0, 1, 1, 1, 2, 3))
+            self.storage.commit_worker.run_current()
+        self._disk.cut_power(self._rng)
+        self.state.crash(power=True)
+
     async def damage_disk(self, *, erase: bool) -> None:
         """Delete the log and the state machine, or else overwrite the first record of the log."""
+        self.has_new_disk_damage = True
         if erase:
             self._disk.files.clear()
-            self._state.reset(Configuration())
+            self.state.reset(Configuration())
         elif segments := sorted(name for name in self._disk.names() if name.endswith(SEGMENT_SUFFIX)):
             self._disk.files[segments[0]].unsynced.append((CORRUPT_OFFSET, CORRUPT_BYTES))
 

@@ -9,8 +9,12 @@ from typing import Any
 
 import msgpack
 
+from ...framework.errors import StorageDamaged
 from ...storage.raft.interface import Configuration
 from ...storage.raft.state_machine.base import Update
+
+DAMAGED_KEY = "damaged"
+"""The row that stands for damage. Its value names the node on which the damage has occurred."""
 
 
 class State:
@@ -29,6 +33,8 @@ class State:
     def reset(self, configuration: Configuration) -> None:
         """Durably discard all contents, and start again with ``configuration``."""
         self.index, self.term, self.snapshot_index, self.configuration = 1, 0, 0, configuration
+        self.copied_configuration = configuration
+        """Survives a power cut even before a checkpoint, like the one in a server's ``UnsealCopy``."""
         self.rows: dict[str, bytes] = {}
         self._durable: tuple[Any, ...] = self._copy_state()
         self._stored = self._durable
@@ -55,7 +61,8 @@ class State:
                 else:
                     self.rows[key] = value
             self.index, self.term = update.index, update.term
-            self.configuration = update.configuration or self.configuration
+            if update.configuration:
+                self.configuration = self.copied_configuration = update.configuration
 
     def can_buffer(self, updates: Sequence[Update]) -> bool:
         return True
@@ -85,6 +92,8 @@ class State:
         return self.index
 
     def create_snapshot(self) -> Source:
+        if DAMAGED_KEY in self.rows:
+            raise StorageDamaged("the state machine is damaged")
         return Source(self)
 
     def receive_snapshot(self, size_bytes: int = 0) -> Sink:
@@ -96,6 +105,7 @@ class State:
         """
         self.rows = dict(msgpack.unpackb(data)["rows"])
         self.index, self.term, self.snapshot_index, self.configuration = index, term, index, configuration
+        self.copied_configuration = configuration
         self.checkpoint()
 
 

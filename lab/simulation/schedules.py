@@ -3,62 +3,169 @@
 from __future__ import annotations
 
 import random
+from collections.abc import Iterator
 
 from ..experiments.language import parse_experiment
-from ..experiments.vocabulary import EVENTS
+from ..experiments.vocabulary import EVENTS, STRESSES
+
+SEEDS_PER_LONG_EXPERIMENT = 40
+"""An experiment about progress costs as much as ten or twenty about safety."""
+_ELECTION_EVENTS = ("becomes candidate", "sends RequestVoteResponse", "becomes leader", "sends no-op", "commits")
+_WRITE_EVENTS = ("sends AppendEntries", "is about to commit", "commits")
+_MESSAGES = ("AppendEntries", "AppendEntriesResponse", "RequestVote", "RequestVoteResponse", "PreVoteResponse", "no-op")
 
 
 def random_experiment(seed: int) -> str:
-    """Return the text of an experiment. Even seeds put safety to the test, and odd ones progress."""
-    text = (_lasting_faults if seed % 2 else _overlapping_faults)(random.Random(seed))
+    """Return the text of an experiment. Most put safety to the test, and a few long ones progress."""
+    rng = random.Random(seed)
+    text = "\n".join(_short_experiment(rng)) if seed % SEEDS_PER_LONG_EXPERIMENT else _lasting_faults(rng)
     return f"{text}\nexpect progress" if parse_experiment(text).can_check_progress else text
 
 
-def _overlapping_faults(rng: random.Random) -> str:
-    """Many short faults, some of them at exact steps of the algorithm."""
-    nodes = rng.choice((3, 3, 5))
-    lines = [
-        f"nodes = {nodes}",
-        f"rtt = {rng.choice((1, 10, 50))}ms",
-        f"loss = {rng.choice((0, 0, 1, 3))}%",
-        f"writers = {rng.choice((1, 3))} every {rng.choice((10, 50))}ms",
-        "readers = 2 on all every 50ms",
-        "at 5s: end",
-    ]
-    if rng.random() < 0.3:
-        lines.append(f"rtt n{nodes} = {rng.choice((100, 300))}ms")
-    if rng.random() < 0.2:
-        lines.append(f"election = {rng.choice((200, 400, 2000))}ms")
-    for _ in range(rng.randint(1, 5)):
-        target = rng.choice((f"n{rng.randint(1, nodes)}", "leader", "follower", "all"))
-        cut = "n2" if target == "all" else target
-        delay = rng.choice((50, 500, 1500, 6000))
-        fault = rng.choice(
-            [f"partition {cut} | others", f"partition {cut} -> others", f"partition others -> {cut}", f"pause {target}",
-             f"kill {target}", f"disk-delay {target} = {delay}ms"]
+def random_sequel(rng: random.Random, at: float, nodes: tuple[str, ...]) -> list[str]:
+    """Return faults that may turn a wrong step at the time ``at`` into a loss."""
+    if rng.random() < 0.25:
+        return [f"when any becomes leader for 3s: {_outage(rng, 'it')}"]
+    start = rng.choice((f"at {at + 0.0002:.4f}s", f"after {max(at - 0.0001, 0):.4f}s when any commits"))
+    lines = [f"{start} for 3s: power-cut {rng.choice(('leader', 'leader', rng.choice(nodes)))}"]
+    if rng.random() < 0.5:  # otherwise, messages that are already in flight may repair the mistake
+        lines.append(f"at {max(at - 0.2, 0):.4f}s for 0.5s: drop no-op")
+    return [*lines, f"{start} for 10ms: power-cut all"] if rng.random() < 0.6 else lines
+
+
+def _short_experiment(rng: random.Random) -> Iterator[str]:
+    """One theme, with a few settings and other faults. With every fault at once, a cluster would only be down."""
+    theme = rng.choice((_failovers, _failovers, _minority, _minority, _deposed_leader, _crashes, _damage, _membership))
+    count = rng.choice({_minority: (3, 4, 5, 5), _membership: (1, 2, 3, 4, 5)}.get(theme, (3, 3, 3, 5)))
+    nodes = [f"n{number + 1}" for number in range(count)]
+    yield f"nodes = {count}"
+    yield f"writers = {rng.choice(('1 every 300ms', '1 every 300ms', '2 every 500ms', '4/s'))}"
+    timeouts = rng.choice(("stress = mixed-timeouts", "election = 400ms"))
+    odds = {f"stress = {name}": 0.25 for name in STRESSES if name != "mixed-timeouts"} | {
+        "stress = fast-reconnect": 0.8,
+        "stress = small-batches": 0.5,
+        f"readers = {count} on all every 300ms": 0.4,
+        f"rtt = {rng.choice((10, 10, 50))}ms": 0.4,
+        f"rtt {rng.choice(nodes)} = {rng.choice((30, 100, 300))}ms": 0.15,
+        f"loss = {rng.choice((1, 3, 10))}%": 0.15,
+        f"disk-delay {rng.choice(('followers', rng.choice(nodes)))} = 20ms": 0.3,
+        f"clock-rate {rng.choice(nodes)} = {rng.choice((0.9, 1.1))}": 0.1,
+        timeouts: 0.15,
+        # Safety needs none of these rules, and each can hide a mistake in another.
+        "pre-vote = off": 0.3,
+        "leases = off": 0.15,
+        "check-quorum = off": 0.15,
+    }
+    yield from (line for line, probability in odds.items() if rng.random() < probability)
+    yield from theme(rng, nodes)
+    for _ in range(rng.choice((0, 0, 1, 2, 5))):
+        yield _any_fault(rng, nodes)
+    yield f"at {6 if theme is _failovers else 4}s: end"
+
+
+def _time(rng: random.Random, earliest: float, latest: float) -> str:
+    return f"{rng.uniform(earliest, latest):.2f}s"
+
+
+def _outage(rng: random.Random, node: str) -> str:
+    return rng.choice(("kill {}", "power-cut {}", "partition {} | others", "drop AppendEntries {}")).format(node)
+
+
+def _any_fault(rng: random.Random, nodes: list[str]) -> str:
+    start, node, times = f"at {_time(rng, 0, 3)}", rng.choice(("leader", rng.choice(nodes))), ""
+    if rng.random() < 0.6:
+        event = rng.choice(list(EVENTS)).replace("TYPE", rng.choice(_MESSAGES))
+        start, node, times = f"after {_time(rng, 0, 2)} when any {event}", "it", rng.choice(("", " 2 times"))
+    if rng.random() < 0.35:
+        action = rng.choice(
+            (f"transfer {rng.choice(nodes)}", "snapshot all", f"timeout {node}", "timeout all", f"disconnect {node}",
+             f"stall leader -> {rng.choice(('follower', 'others'))}")
         )  # fmt: skip
-        lines.append(f"at {rng.uniform(0, 4):.3f}s for {rng.choice((0.1, 0.5, 1, 3))}s: {fault}")
-    if rng.random() < 0.5:
-        lines.append(f"writers = {rng.choice((20, 100))}/s")
-    if rng.random() < 0.5:
-        message = rng.choice(("AppendEntries", "AppendEntriesResponse", "RequestVote", "PreVoteResponse", "no-op"))
-        lines.append(f"at {rng.uniform(0, 4):.3f}s for 1s: drop {message} n{rng.randint(1, nodes)}")
+        return f"{start}{times}: {action}"
+    fault = rng.choice(
+        (_outage(rng, node), _outage(rng, node), f"partition {node} -> others", f"partition others -> {node}",
+         f"pause {node}", "power-cut all", f"drop {rng.choice(_MESSAGES)} {node}", f"loss {node} = 30%",
+         f"disk-delay {node} = {rng.choice((50, 500, 1500, 6000))}ms")
+    )  # fmt: skip
+    return f"{start} for {rng.choice((0.01, 0.5, 1, 2))}s{times}: {fault}"
+
+
+def _failovers(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A leader fails with unfinished work, and its successors and their voters fail during the elections."""
     if rng.random() < 0.7:
-        action = rng.choice(("timeout", "remove", "lose-disk", "corrupt-disk"))
-        action = rng.choice((f"{action} leader", f"{action} n{rng.randint(1, nodes)}", "add new"))
-        lines.append(f"at {rng.uniform(0, 4):.3f}s: {action}")
-    lines += [f"{rule} = off" for rule in ("pre-vote", "leases") if rng.random() < 0.2]  # neither is needed for safety
-    for _ in range(rng.randint(0, 3)):
-        event = rng.choice(list(EVENTS)).replace("TYPE", rng.choice(("AppendEntries", "RequestVote", "no-op")))
-        fault = rng.choice(
-            ("kill it", "pause it", "partition it | others", "drop AppendEntries it", "clock-rate it = 0.9")
-        )
-        action = rng.choice(("transfer follower", "snapshot all", "timeout it"))
-        reaction = f"for 500ms 2 times: {fault}" if rng.random() < 0.6 else f"3 times: {action}"
-        lines.append(f"after {rng.uniform(0, 3):.3f}s when any {event} {reaction}")
-    if rng.random() < 0.2:
-        lines.append("check-quorum = off")
-    return "\n".join(lines)
+        yield f"at 0.1s for 0.6s: drop AppendEntries n1 -> {rng.choice(('others', 'others', nodes[-1]))}"
+    yield f"after 0.4s when n1 sends AppendEntries for {_time(rng, 0.5, 2)}: {_outage(rng, 'it')}"
+    for event in _ELECTION_EVENTS:
+        if rng.random() < (0.7 if event == "becomes leader" else 0.25):
+            length = rng.choice(("10ms", _time(rng, 1, 2), _time(rng, 2, 3)))
+            yield f"after 0.7s when any {event} for {length}{rng.choice(('', '', ' 2 times'))}: {_outage(rng, 'it')}"
+
+
+def _minority(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A leader keeps getting requests on the smaller side of a partition, and may lead again afterwards."""
+    size, healed_at = (len(nodes) - 1) // 2, rng.uniform(1.5, 2.5)
+    fault = rng.choice(("partition", "drop AppendEntries", "drop AppendEntries"))
+    yield f"at 0.1s for {healed_at:.2f}s: {fault} {' '.join(nodes[:size])} | others"
+    if rng.random() < 0.7:
+        yield "at 0.1s for 0.3s: writers = 50/s"
+    if rng.random() < 0.4:
+        yield from (f"at {_time(rng, 0.1, 0.6)}: demote {node}" for node in rng.sample(nodes[size:], 2))
+    if rng.random() < 0.3:
+        yield f"when any becomes leader: demote {rng.choice(nodes)}"
+    if rng.random() < 0.5:
+        yield f"at {_time(rng, 1, healed_at)} for 2s: {_outage(rng, rng.choice(nodes[:2]))}"
+    yield f"at {_time(rng, healed_at + 0.1, 3.5)}: transfer {rng.choice(('n1', 'n1', nodes[-1]))}"
+
+
+def _deposed_leader(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """Clients keep reading while the other nodes replace a leader as early as they can."""
+    yield f"at 0.1s for 2s: readers = 1 on n1 every 20ms, 1 on {rng.choice(nodes)} every 100ms"
+    event = rng.choice((*_WRITE_EVENTS, "sends TimeoutNow"))
+    if event == "sends TimeoutNow":
+        yield "at 0.2s: transfer follower"
+    start = f"after 0.1s when n1 {event}"
+    yield f"{start} for 2s: partition n1 | {rng.choice(('others', 'others', nodes[-1]))}"
+    for line in (
+        f"{start}: disconnect n1",
+        f"{start} for {_time(rng, 0.5, 1.8)}: pause n1",
+        f"{start} for 10ms: kill follower",
+        f"at {_time(rng, 0.4, 1)}: timeout {nodes[-1]}",
+    ):
+        if rng.random() < 0.5:
+            yield line
+
+
+def _crashes(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """Nodes lose their power just after they have promised something."""
+    yield f"after 0.1s when leader {rng.choice(_WRITE_EVENTS)} for {_time(rng, 0, 1.5)}: power-cut it"
+    for event in rng.sample((*_ELECTION_EVENTS, "sends AppendEntriesResponse", "receives AppendEntries"), 3):
+        yield f"after 0.1s when any {event} for 10ms: power-cut {rng.choice(('it', 'it', 'followers', 'all'))}"
+
+
+def _damage(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A minority of the nodes needs a repair, and a snapshot transfer is interrupted."""
+    action = rng.choice(("corrupt-disk", "corrupt-disk", "corrupt-state", "lose-disk"))
+    yield f"at 0.1s for {_time(rng, 0.5, 2)}: {_outage(rng, rng.choice(nodes))}"
+    yield f"at {_time(rng, 0.5, 1.5)}: snapshot all"
+    if rng.random() < 0.5:
+        yield f"when any {rng.choice((*_ELECTION_EVENTS, 'sends AppendEntriesResponse'))}: {action} it"
+    else:
+        yield f"at {_time(rng, 0, 2)}: {action} {rng.choice(nodes)}"
+    if len(nodes) == 5 and action != "lose-disk":
+        yield f"at {_time(rng, 0, 2)}: {rng.choice((action, 'remove', 'demote'))} {rng.choice(nodes)}"
+    event = rng.choice(("sends InstallSnapshot", "receives InstallSnapshot", "sends InstallSnapshotResponse"))
+    yield f"when any {event} for {_time(rng, 0, 1)}: {_outage(rng, 'it')}"
+
+
+def _membership(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """The membership changes while leaders fail."""
+    node = rng.choice(nodes)
+    for changes in rng.sample(
+        (("add new",), (f"remove {node}", f"add {node}"), (f"demote {node}", f"promote {node}")), 2
+    ):
+        yield from (f"at {_time(rng, 1.5 * step, 1.5 * step + 1)}: {change}" for step, change in enumerate(changes))
+    yield f"after {_time(rng, 0, 1)} when any appends a configuration for {_time(rng, 0, 2)}: {_outage(rng, 'it')}"
+    yield f"when any becomes leader: demote {rng.choice(nodes)}"
 
 
 def _lasting_faults(rng: random.Random) -> str:

@@ -7,11 +7,18 @@ setting or request can activate them in a server.
 from __future__ import annotations
 
 from collections.abc import Collection
+from dataclasses import replace
 from math import inf
+from typing import Any
+from unittest.mock import patch
 
 from ...storage.raft.consensus.election import Election
+from ...storage.raft.consensus.membership import ConfigurationChange
+from ...storage.raft.consensus.proposals import Proposal, Proposals
 from ...storage.raft.consensus.reasons import Reason
 from ...storage.raft.consensus.replication import Replication
+from ...storage.raft.log.raft_log import RaftLog
+from ...storage.raft.transport.messages import AppendEntries, PreVote, RequestVote
 from ..traced_raft import TracedRaft
 
 
@@ -57,17 +64,78 @@ class _WithoutCheckQuorum(Replication):
         """Keep leading."""
 
 
-_OVERRIDES: dict[str, tuple[type, ...]] = {
+class _UnsavedVote(RaftLog):
+    def save_term_and_vote(self, term: int, voted_for: str | None) -> None:
+        if term != self.current_term:
+            super().save_term_and_vote(term, None)
+        self.voted_for = voted_for
+
+
+class _AckBeforeFlush(Replication):
+    def _respond(self, leader: str, request: AppendEntries, *, success: bool, next_index: int, conflict: bool) -> None:
+        with patch.object(self._outbox, "send_after_sync", self._outbox.send_now):
+            super()._respond(leader, request, success=success, next_index=next_index, conflict=conflict)
+
+
+class _VoteForAnyLog(Election):
+    """Treats each candidate's log as equal to its own."""
+
+    def handle_request_vote(self, candidate: str, request: RequestVote) -> None:
+        term, index = self.required_log
+        super().handle_request_vote(candidate, replace(request, last_log_term=term, last_log_index=index))
+
+    def handle_pre_vote(self, sender: str, request: PreVote) -> None:
+        term, index = self.required_log
+        super().handle_pre_vote(sender, replace(request, last_log_term=term, last_log_index=index))
+
+
+class _StaleMatchIndex(Replication):
+    def start_leading(self) -> None:
+        previous = self.progress
+        super().start_leading()
+        for peer, progress in self.progress.items():
+            progress.match_index = min(previous[peer].match_index, self._log.last_index)
+
+
+class _AppendWithoutCheck(Replication):
+    def handle_append_entries(self, leader: str, request: AppendEntries) -> None:
+        own_term = self._log.term_at(request.prev_log_index)
+        super().handle_append_entries(leader, replace(request, prev_log_term=own_term or request.prev_log_term))
+
+
+class _ReadWithoutLease(Replication):
+    @property
+    def lease_expiry(self) -> float:
+        return inf
+
+
+class _TwoMembershipChanges(Proposals):
+    def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
+        """Make the latest configuration look committed."""
+        with patch.object(self._log, "_configurations", [replace(self._log.configuration, index=0)]):
+            return super()._prepare_configuration_change(proposal, change)
+
+
+OVERRIDES: dict[str, tuple[type, ...]] = {
     "pre-vote": (_WithoutPreVote,),
     "leases": (_GrantsNoLease, _HoldsNoLease),
     "check-quorum": (_WithoutCheckQuorum,),
     "commit-rule": (_WithoutCommitRule,),
+    "commit-old-term": (_WithoutCommitRule,),
+    "unsaved-vote": (_UnsavedVote,),
+    "ack-before-flush": (_AckBeforeFlush,),
+    "vote-for-any-log": (_VoteForAnyLog,),
+    "stale-match-index": (_StaleMatchIndex,),
+    "append-without-check": (_AppendWithoutCheck,),
+    "read-without-lease": (_ReadWithoutLease,),
+    "two-membership-changes": (_TwoMembershipChanges,),
 }
 
 
-def raft_without(rules: Collection[str]) -> type[TracedRaft]:
-    """Return a Raft class that ignores these ``rules``, which are names from ``SWITCHES``."""
-    overrides = [override for rule in sorted(rules) for override in _OVERRIDES[rule]]
+def raft_without(rules: Collection[str], **options: Any) -> type[TracedRaft]:
+    """Return a Raft class that ignores these ``rules``, which are names from ``SWITCHES`` or ``VARIANTS``.
+    ``options`` are additional arguments for each node."""
+    overrides = dict.fromkeys(override for rule in sorted(rules) for override in OVERRIDES[rule])
 
     def combine(base: type) -> type:
         return type(base.__name__, (*(override for override in overrides if issubclass(override, base)), base), {})
@@ -75,5 +143,11 @@ def raft_without(rules: Collection[str]) -> type[TracedRaft]:
     class SwitchedRaft(TracedRaft):
         election_class = combine(Election)
         replication_class = combine(Replication)
+
+        def __init__(self, *args: Any, **kwargs: Any) -> None:
+            super().__init__(*args, **kwargs, **options)
+            for component in (self.log, self.proposals):  # the server has no way to replace these
+                if any(issubclass(override, type(component)) for override in overrides):
+                    component.__class__ = combine(type(component))
 
     return SwitchedRaft

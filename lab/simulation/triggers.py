@@ -78,6 +78,8 @@ class Triggers:
                 self._remaining[trigger] -= 1
                 self._firings.append(Firing(at, node, self._leader[1], trigger, f"{node} {event}{detail}"))
                 self._has_fired.set()
+                if self.hosts[node].is_opening:
+                    continue  # a kill or a pause waits until the node has started, which a hold would prevent
                 raft.holds += 1
                 self._held.append((raft, copy_context()))
                 self.hosts[node].freeze()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 from collections import deque
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextvars import Context, copy_context
 from functools import partial
 from itertools import permutations
@@ -35,6 +35,7 @@ class Wire:
         self.throttle = Throttle(line.link)
         self.replication_throttle = Throttle(line.link)
         self.ended = False
+        self.is_replication_stalled = False
         self.buffered: deque[tuple[bytes, bool]] = deque()
 
 
@@ -44,7 +45,10 @@ class Wires:
     max_reconnect_seconds = 2.0
     """The maximum delay before a node retries connecting to an unreachable peer."""
 
-    def __init__(self, nodes: int, rng: random.Random) -> None:
+    def __init__(self, nodes: int, rng: random.Random, stresses: Collection[str] = ()) -> None:
+        self._reorders = "reordering" in stresses
+        if "fast-reconnect" in stresses:
+            self.max_reconnect_seconds = 0.1
         self._rng = rng
         self._loop = asyncio.get_running_loop()
         self._links = dict.fromkeys(permutations(range(nodes), 2), Link())
@@ -86,6 +90,11 @@ class Wires:
                 buffered, wire.buffered = wire.buffered, deque()
                 for data, is_replication in buffered:
                     self.send(*pair, data, is_replication)
+
+    def stall(self, pair: Pair) -> None:
+        """Deliver nothing more on the replication stream of the current connection."""
+        if wire := self._wires.get(pair):
+            wire.is_replication_stalled = True
 
     # For the transports
 
@@ -130,11 +139,13 @@ class Wires:
         """
         pair = source, target
         wire = self._wires.get(pair)
-        if wire is None:
+        if wire is None or (is_replication and wire.is_replication_stalled):
             return
         now = self._loop.time()
         at = wire.line.delivery_time(now, len(data))
         if at < inf:
+            if self._reorders and self._rng.random() < 0.3:
+                at += self._rng.uniform(0, 0.05)
             arrive = partial(self._arrive, pair, wire, data)
             throttle = wire.replication_throttle if is_replication else wire.throttle
             self._loop.call_at(at + _PROCESSING_SECONDS, throttle.add, len(data), arrive, context=NO_PROCESS)

@@ -37,19 +37,22 @@ class _Job:
     result: object = None
     error: Exception | None = None
     finished_at: float = 0.0
+    head_start: float = 0.0
 
 
 class SimulatedWorker(Worker):
     """Runs tasks one after another in simulated time, so a queued task never runs if the process is killed first.
 
     A task executes in one piece, but its result is delivered only when the disk would have finished. It starts after
-    ``delay()`` seconds, and only when ``ready()`` is true.
+    ``delay()`` seconds, and only when ``ready()`` is true. ``head_start()`` is the part of its duration that passes
+    before it executes, so that a crash in that time can still prevent its effects.
     """
 
     def __init__(
         self, stopwatch: Stopwatch, ready: Callable[[], bool] = lambda: True, delay: Callable[[], float] = lambda: 0.0
     ) -> None:
         self.ready, self.delay = ready, delay
+        self.head_start: Callable[[], float] = lambda: 0.0
         self._stopwatch = stopwatch
         self._loop = stopwatch.loop
         self._jobs: deque[_Job] = deque()
@@ -68,6 +71,11 @@ class SimulatedWorker(Worker):
             if not is_enough():
                 self._execute(job)
 
+    def run_current(self) -> None:
+        """Execute the task that is in progress now, if there is one."""
+        if self._jobs:
+            self._execute(self._jobs[0])
+
     def stop(self) -> None:
         self.run_ahead()
 
@@ -77,7 +85,8 @@ class SimulatedWorker(Worker):
             self._schedule_next()
 
     def _schedule_next(self) -> None:
-        if seconds := self.delay():
+        self._jobs[0].head_start = self.head_start()
+        if seconds := self.delay() + self._jobs[0].head_start:
             self._loop.call_later(seconds, self._run_next)
         else:
             self._run_next()
@@ -88,7 +97,7 @@ class SimulatedWorker(Worker):
             self._loop.call_later(_POLL_INTERVAL_SECONDS, self._run_next)
             return
         self._execute(job)
-        self._loop.call_at(job.finished_at, self._deliver)
+        self._loop.call_at(job.finished_at - job.head_start, self._deliver)
 
     def _execute(self, job: _Job) -> None:
         """Call the task of a job that has not started yet."""

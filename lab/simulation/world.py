@@ -2,15 +2,20 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import os
 import random
 import signal
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ProcessPoolExecutor
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from functools import partial
+from operator import attrgetter
+from typing import Any
+from unittest.mock import patch
 
+from ...storage.raft.consensus import append_sender, progress
 from ...storage.raft.consensus.timeouts import Timeouts
 from ..cluster import Cluster
 from ..experiments.experiment import Experiment
@@ -18,11 +23,15 @@ from ..experiments.outcomes import Outcome
 from ..experiments.progress import check_progress
 from ..experiments.run import Run
 from ..perform import perform
+from .faults import SimulatedFaults
 from .hosts import SimulatedHost
+from .invariants import Invariants
 from .loop import simulate
 from .switches import raft_without
 from .triggers import Triggers
 from .wires import Wires
+
+_MAX_OVERTIME_SECONDS = 600.0  # simulated, for the start and the recovery
 
 
 @contextmanager
@@ -37,7 +46,13 @@ def silenced_nodes() -> Iterator[None]:
 
 def simulate_run(experiment: Experiment, seed: int) -> Run:
     """Simulate one run of an experiment. The same seed gives the same run."""
-    run = simulate(_perform(experiment, seed))
+    with ExitStack() as stack:
+        if "small-batches" in experiment.stresses:
+            stack.enter_context(patch.object(append_sender, "_MAX_APPEND_BYTES", 60))
+            stack.enter_context(patch.object(progress, "_MAX_INFLIGHT_BYTES", 1000))
+        run = simulate(_perform(experiment, seed))
+    if not run.phases:
+        return run  # it was aborted
     findings = run.violations if experiment.expects_progress else run.progress_warnings
     findings.extend(check_progress(run))  # only here, because real nodes also depend on the load of the machine
     return run
@@ -46,21 +61,43 @@ def simulate_run(experiment: Experiment, seed: int) -> Run:
 async def _perform(experiment: Experiment, seed: int) -> Run:
     """Start a simulated cluster with the random ``seed``, and run the experiment on it."""
     rng = random.Random(seed)
-    names = experiment.nodes
-    wires = Wires(len(names), rng)
-    timeouts = partial(Timeouts.custom, *experiment.timeouts)
-    raft_class = raft_without(experiment.switched_off)
+    names, stresses, loop = experiment.nodes, experiment.stresses, asyncio.get_running_loop()
+    wires = Wires(len(names), rng, stresses)
+    hosts: dict[str, SimulatedHost] = {}
+    invariants = Invariants(hosts, loop.time)
+    loop.set_exception_handler(partial(_report_exception, invariants))
+    rules = [rule for rule in (*experiment.switched_off, experiment.variant) if rule]
+    limits = {"max_trailing_entries": 6} if "short-log" in stresses else {}
+    raft_class = invariants.observed(raft_without(rules, **limits))
     triggers = Triggers(experiment) if experiment.triggers else None
     if triggers:
-        raft_class = triggers.watched(raft_class)
-    hosts = {name: SimulatedHost(name, names, wires, rng, timeouts, raft_class) for name in names}
-    if triggers:
-        triggers.hosts = hosts
+        raft_class, triggers.hosts = triggers.watched(raft_class), hosts
+    may_lose_power = "power-cut" in experiment.keywords
+    for number, name in enumerate(names):
+        is_slow = "mixed-timeouts" in stresses and number % 2
+        timeouts = partial(Timeouts, 2) if is_slow else partial(Timeouts.custom, *experiment.timeouts)
+        hosts[name] = SimulatedHost(
+            name, names, wires, rng, timeouts, raft_class, stresses, may_lose_power=may_lose_power
+        )
     cluster = Cluster(names, list(hosts.values()), wires, experiment.joining)
-    await cluster.start()
-    return await perform(
-        experiment, cluster, events=triggers, set_clock_rate=lambda node, rate: hosts[node].set_clock_rate(rate)
-    )
+    faults = SimulatedFaults(hosts, wires, invariants)
+    try:
+        async with asyncio.timeout(experiment.end + _MAX_OVERTIME_SECONDS):
+            await cluster.start()
+            run = await perform(experiment, cluster, events=triggers, simulator=faults)
+    except (RuntimeError, TimeoutError) as error:  # simulated nodes cannot blame the machine
+        run = Run(experiment)
+        invariants.report("the run was aborted", f"a node failed with {error!r}")
+    if not (run.violations or invariants.violations):
+        await faults.check_repairs(await cluster.leader())
+    run.violations = sorted([*invariants.violations.values(), *run.violations], key=attrgetter("at"))
+    return run
+
+
+def _report_exception(invariants: Invariants, loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
+    # Only callbacks count. An abandoned task is reported when it is garbage-collected, which a seed cannot repeat.
+    if "handle" in context:
+        invariants.report("an exception was not handled", repr(context["exception"]))
 
 
 def simulate_outcomes(experiment: Experiment, seeds: Iterable[int]) -> Iterator[Outcome]:

@@ -60,7 +60,8 @@ for (const [index, leader, logged, synced, committed] of data.entries) {
   let reason = `the disk write on ${leader} finished last`;
   if (synced === logged) reason = `a quorum of followers persisted it before ${leader}`;
   else if (waited > 0.00005) reason = `${leader} persisted it, and then waited ${formatDuration(waited)} for a quorum`;
-  addEvent(committed, "commit", `Entry ${index} is committed: ${reason}`);
+  // The timings are the leader's own account, which proves nothing about a quorum once a rule is broken.
+  addEvent(committed, "commit", data.is_safe ? `Entry ${index} is committed: ${reason}` : `${leader} treats entry ${index} as committed`);
 }
 for (const [client, node, began, ended, entry] of data.writes) {
   if (entry) addEvent(ended, "reply", `Writer ${client} gets a response from ${node} after ${formatDuration(ended - began)}`);

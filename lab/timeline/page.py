@@ -7,6 +7,7 @@ import json
 from collections.abc import Iterable, Mapping, Sequence
 from importlib.resources import files
 from itertools import chain
+from math import isfinite
 from pathlib import Path
 from typing import Any
 
@@ -15,9 +16,17 @@ from ..experiments.leaderless import describe_timeouts
 from ..experiments.measures import MEASURES
 from ..experiments.progress import describe_traffic
 from ..experiments.run import Message, NodeState, Run, Write
-from ..experiments.run_summary import applicable_measures, conclusions, failures, format_measure, stall_note
+from ..experiments.run_summary import (
+    applicable_measures,
+    conclusions,
+    describe_variant,
+    failures,
+    format_measure,
+    stall_note,
+)
+from ..experiments.variants import VARIANTS
 from ..experiments.waits import describe_waits
-from .paper import RULES
+from .paper import DISSERTATION, PAPER, RULES, Rule
 
 _MAX_EVENTS = 40_000
 """The limit for messages and writes on a page. Larger runs are downsampled."""
@@ -62,7 +71,8 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         "note": "\n".join([*conclusions(run), stall_note(run).replace("\n", " ")]).strip(),
         "waits": "\n".join(describe_waits(run)),
         "replication": "\n".join([*describe_timeouts(run), *describe_traffic(run)]),
-        "wrong": failures(run),
+        "wrong": [*failures(run), *describe_variant(run)],
+        "is_safe": not (run.experiment.variant or any(isfinite(violation.at) for violation in run.violations)),
         "every": every,
         "faults": _rows(run.faults),
         "events": _rows(event[:3] for event in node_events(run)),
@@ -77,15 +87,19 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         "writes": _rows(writes),
         "reads": _rows(run.reads),
         "entries": list(_entries(run, every)),
-        "rules": _rules(run.experiment.switched_off),
+        "rules": _rules(run.experiment.switched_off, run.experiment.variant),
     }
 
 
-def _rules(switched_off: Sequence[str]) -> dict[str, dict[str, str]]:
+def _rules(switched_off: Sequence[str], variant: str) -> dict[str, dict[str, str]]:
     """Return the rules of the paper. The page opens at the first fault, so its rule names what is switched off."""
     rules = {name: rule._asdict() for name, rule in RULES.items()}
     if switched_off:
         rules["fault"]["text"] += f" Switched off in this run: {', '.join(switched_off)}."
+    if variant:
+        section = VARIANTS[variant].section
+        source = DISSERTATION if section.endswith("dissertation") else PAPER
+        rules["violation"] = Rule(section.lstrip("§"), f"Broken in this run: {VARIANTS[variant]}", source)._asdict()
     return rules
 
 

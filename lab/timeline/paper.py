@@ -157,6 +157,11 @@ RULES = {
         "No two servers may apply different entries at the same index (State Machine Safety). A Caveau node stops if "
         "it cannot continue safely, for example if the leader contradicts one of its committed entries.",
     ),
+    "violation": Rule(
+        "5.4 Safety",
+        "Raft guarantees one leader in each term, logs that agree up to any shared entry, and that no committed entry "
+        "is ever lost or replaced (Figure 3). From this step on, clients cannot rely on the cluster.",
+    ),
     "fault": Rule(
         "2 Replicated state machines",
         "Raft tolerates delays, packet loss, partitions and crashes only if the servers follow all of its rules and "

@@ -66,3 +66,13 @@ def test_a_recovering_node_and_its_lag_are_shown(chromium, tmp_path):
     assert chromium.run("return roles.get('n2').at(-1).label").startswith("recovering")
     logs = {"last": 9, "terms": [[1, 1], [8, 2]]}, {"last": 9, "terms": [[3, 1], [6, 3]]}
     assert chromium.run("return matchIndex(...arguments)", *logs) == 5  # conflicting entries count as lag
+
+
+def test_the_timeline_opens_at_the_first_wrong_step(chromium, tmp_path):
+    text = "break = ack-before-flush\nat 0.1s: disk-delay followers = 20ms\nat 0.4s: power-cut n3\nat 0.5s: end"
+    write(tmp_path / "run.html", simulate_run(parse_experiment(text), 1), {})
+    chromium.open(f"file://{tmp_path}/run.html")
+    chromium.wait_for_text("Raft, section 5.3 and Figure 2")
+    assert "while 1 of 3 disks had it" in chromium.run(CURRENT)
+    assert "Replication._respond" in chromium.run("return $('rule').textContent")
+    assert not chromium.run("return events.some((event) => event.text.includes('for a quorum'))")

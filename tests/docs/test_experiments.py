@@ -11,7 +11,8 @@ from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.measures import MEASURES
 from caveau.lab.experiments.message_summary import MESSAGE_TYPES
 from caveau.lab.experiments.run_summary import describe_run, failures, unmet_expectations
-from caveau.lab.experiments.vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, EVENTS, SWITCHES
+from caveau.lab.experiments.variants import VARIANTS
+from caveau.lab.experiments.vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, EVENTS, STRESSES, SWITCHES
 from caveau.lab.simulation.world import simulate_run
 from caveau.tests.docs.test_docs import ROOT, check_generated_section
 
@@ -148,11 +149,28 @@ def test_the_reference_of_the_language_is_up_to_date():
     } | {
         "events": table("Event | Moment", (([name], text) for name, text in EVENTS.items())),
         "switches": table("Switch | Effect", (([f"{name} = off"], text) for name, text in SWITCHES.items())),
+        "stresses": table("Setting | Effect", (([f"stress = {name}"], text) for name, text in STRESSES.items())),
         "measures": table("Name | Meaning", (([name], each.text.capitalize()) for name, each in MEASURES.items())),
         "messages": textwrap.fill(", ".join(f"`{name}`" for name in MESSAGE_TYPES), 120, break_on_hyphens=False) + "\n",
     }
     for name, content in sections.items():
         check_generated_section(ROOT / "docs" / "experiment-language.md", name, content)
+
+
+def test_the_table_of_variants_is_up_to_date():
+    rows = (([name], f"{each.effect}. See {each.section}, and `{each.function}`") for name, each in VARIANTS.items())
+    check_generated_section(ROOT / "docs" / "break-raft.md", "variants", table("Variant | Bug", rows))
+
+
+def test_the_lessons_about_broken_rules_show_real_output():
+    page = (ROOT / "docs" / "break-raft.md").read_text()
+    lessons = re.findall(r"^```text\n(.*?)^```$.*?^```\n(.*?)^```$", page, re.S | re.M)
+    assert len(lessons) == 3
+    for text, output in lessons:
+        report = "\n".join(failures(simulate_run(parse_experiment(text), 1)))
+        for line in output.splitlines():
+            assert re.sub(r"[\d.]+ s\b", "", line) in re.sub(r"[\d.]+ s\b", "", report)
+        assert not simulate_run(parse_experiment(text, flags={"break": "none"}), 1).violations
 
 
 def test_the_examples_in_the_reference_are_valid():

@@ -12,7 +12,7 @@ from unittest.mock import patch
 from caveau.lab.experiments.collecting import collect
 from caveau.lab.experiments.experiment import Experiment
 from caveau.lab.experiments.message_summary import summarize_message
-from caveau.lab.experiments.run import Fault, Run, Violation
+from caveau.lab.experiments.run import Run
 from caveau.lab.timeline import page
 from caveau.lab.trace import TracingTransport
 from caveau.lab.traced_raft import TracedRaft
@@ -20,18 +20,10 @@ from caveau.storage.raft import driver
 from caveau.storage.raft.node_loop import NodeLoop
 
 
-def write_timeline(
-    path: Path,
-    title: str,
-    rows: Sequence[Sequence],
-    began: float,
-    ended: float,
-    faults: Sequence[Fault] = (),
-    violations: Sequence[Violation] = (),
-) -> None:
+def write_timeline(path: Path, title: str, rows: Sequence[Sequence], began: float, ended: float) -> None:
     """Write the page for the lab's trace ``rows``."""
     nodes = tuple(sorted({row[2] for row in rows if row[0] == "state"}))
-    run = Run(Experiment(nodes, (), (), ended - began, title=title), faults=list(faults), violations=list(violations))
+    run = Run(Experiment(nodes, (), (), ended - began, title=title))
     collect(run, rows, began, values=())
     page.write(path, run, {})
 

@@ -103,3 +103,8 @@ def test_messages_and_when_they_arrived():
         *(("received", *message(0, number + 0.5, number)) for number in (1, 3)),
     )
     assert [(sent.last, sent.sent, sent.received) for sent in result.messages] == [(1, 1, 1.5), (2, 2, 0), (3, 3, 3.5)]
+
+
+def test_a_read_must_not_go_back_behind_an_earlier_read():
+    (violation,) = build_run(write_row(1.0, 5.0, 0), read_row(2.0, 1.0), read_row(3.0, 0.5)).violations
+    assert str(violation) == "a read returned a stale value: at 3.000 s on n2"

@@ -68,7 +68,7 @@ def test_a_lack_of_progress_fails_a_file_only_on_request(
 
 
 def test_the_search_expects_progress():
-    assert "expect progress" in search_command.random_experiment(1)
+    assert "expect progress" in search_command.random_experiment(0)
 
 
 def test_no_progress_is_expected_without_a_quorum():
@@ -83,7 +83,7 @@ def test_a_failure_is_shrunk_to_a_file_that_repeats_it(break_sending, monkeypatc
     assert main(["lab", "-search", str(path)]) == 1
     assert path.read_text().splitlines() == ["# Run this experiment with -seed=2", LARGE_WRITES, "expect progress"]
     found = capsys.readouterr()
-    assert "experiment 2 of 100" in found.err
+    assert "experiment 2 of 1000" in found.err
     assert re.search(r"sent many times: [\d.]+ KB sent to n3, [\d.]+ KB needed", found.out)
     assert main(["lab", "-seed=2", str(path)]) == 1
     assert capsys.readouterr().out in found.out
