@@ -81,7 +81,9 @@ class Compaction:
         max_entries += max(max_entries, self._kept_entries)
         max_bytes += max(max_bytes, self._kept_bytes)
         is_too_long = len(log.entries) > max_entries or log.size_bytes > max_bytes
-        if is_too_long or state_machine.checkpoint_due or self.is_forced:
+        # Only applied entries can be dropped. Without any, one checkpoint would follow another until the next commit.
+        can_shrink = log.last_applied > log.first_index
+        if (is_too_long and can_shrink) or state_machine.checkpoint_due or self.is_forced:
             self._in_progress, self._max_durable_index = True, inf
             self._tasks.run_in_background(state_machine.checkpoint, partial(self._compact_log, self.is_forced))
             self.is_forced = False

@@ -24,6 +24,18 @@ def test_a_long_log_is_cut_to_its_trailing_entries_after_a_checkpoint():
     assert len(node.state_machine.rows) == 20
 
 
+def test_uncommitted_entries_do_not_cause_endless_checkpoints():
+    node = Node(max_trailing_entries=5)
+    node.receive_append(*map(entry, range(2, 22)), prev=1, prev_term=0, term=1)
+    for _ in range(3):
+        node.run_background()
+        node.run_cycle()
+    assert node.background == []
+    follow(node, 1)
+    node.run_background()
+    assert node.raft.log.first_index == 18
+
+
 def test_a_node_without_peers_keeps_only_its_last_entry():
     node = Node(make_configuration("a"), max_trailing_entries=5)
     node.advance_time(1)
