@@ -251,7 +251,7 @@ class SimulatedHost:
         if self.has_new_disk_damage:
             return  # the old process must not write to the replaced files
         if self.engine.is_flushing:
-            self._disk.fail_after = self._rng.choice((0, 1, 1, 1, 2, 3))
+            self._disk.fail_after = self._rng.choice((0, 0, 0, 1, 1, 2))
             self.storage.commit_worker.run_current()
         self._disk.cut_power(self._rng)
         self.state.crash(power=True)

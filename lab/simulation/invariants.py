@@ -104,10 +104,11 @@ class Invariants:
             self.report("a commit had no quorum", f"{leader.node_id} committed entry {index} while {disks} had it")
             return
         term = leader.log.entry_at(index).term
-        ends = {voter: (self._nodes[voter].log.last_term, self._nodes[voter].log.last_index) for voter in voters}
+        logs = {voter: self._nodes[voter].log for voter in voters}
+        ends = {voter: (log.term_at(log.durable_index) or 0, log.durable_index) for voter, log in logs.items()}
         for rival in lacking:
             can_win = 2 * sum(end <= ends[rival] for end in ends.values()) > len(voters)
-            if can_win and ends[rival][0] > term and self._nodes[rival].log.term_at(index) != term:
+            if can_win and ends[rival][0] > term and logs[rival].term_at(index) != term:
                 self.report(
                     "a committed entry could be overwritten",
                     f"{leader.node_id} committed entry {index} of term {term} while {rival}, whose log ends in term "
@@ -132,7 +133,7 @@ class Invariants:
             self.report("a follower committed too much", f"{raft.node_id} committed entry {index} before any leader")
 
     def _check_leader(self, raft: TracedRaft) -> None:
-        """Check Election Safety and Leader Append-Only."""
+        """Check Election Safety, Leader Append-Only, and what the leader believes about its followers."""
         node, log, term = raft.node_id, raft.log, raft.term
         leader, last = self._leaders.get(term, (node, log.entries[-1]))
         if leader != node:
@@ -141,6 +142,14 @@ class Invariants:
         if last.index >= log.first_index and (last.index > log.last_index or log.entry_at(last.index) != last):
             self.report("a leader changed its log", f"{node} removed or replaced its entry {last.index}")
         self._leaders[term] = node, log.entries[-1]
+        for peer, progress in raft.replication.progress.items():
+            index, follower = progress.match_index, self._nodes[peer]
+            # A later leader may overwrite what the follower has acknowledged. Flushes are checked at the commit.
+            differs = follower.term <= term and follower.log.term_at(index) != log.term_at(index)
+            if differs and not self._has_on_disk(peer, index, raft):
+                self.report(
+                    "a match index was wrong", f"{node} counted entry {index} for {peer}, which did not have it"
+                )
 
     def _check_log_matching(self, raft: TracedRaft) -> None:
         """If an index and a term determine the command and the preceding term, Log Matching follows by induction."""

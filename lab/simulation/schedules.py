@@ -24,13 +24,17 @@ def random_experiment(seed: int) -> str:
 
 def random_sequel(rng: random.Random, at: float, nodes: tuple[str, ...]) -> list[str]:
     """Return faults that may turn a wrong step at the time ``at`` into a loss."""
-    if rng.random() < 0.25:
-        return [f"when any becomes leader for 3s: {_outage(rng, 'it')}"]
-    start = rng.choice((f"at {at + 0.0002:.4f}s", f"after {max(at - 0.0001, 0):.4f}s when any commits"))
-    lines = [f"{start} for 3s: power-cut {rng.choice(('leader', 'leader', rng.choice(nodes)))}"]
-    if rng.random() < 0.5:  # otherwise, messages that are already in flight may repair the mistake
-        lines.append(f"at {max(at - 0.2, 0):.4f}s for 0.5s: drop no-op")
-    return [*lines, f"{start} for 10ms: power-cut all"] if rng.random() < 0.6 else lines
+    start = f"at {at + rng.choice((0.0002, 0.0002, 0.002, 0.02, 0.06, 0.11)):.4f}s"
+    odds = {
+        # Without this, messages that are already in flight may repair the mistake.
+        f"at {max(at - 0.2, 0):.4f}s for 0.5s: drop no-op": 0.5,
+        f"{start}: restart all": 0.3,
+        f"{start}: heal": 0.5,
+        f"{start} for 3s: kill leader": 0.8,
+        f"{start} for 3s: {_outage(rng, rng.choice(nodes))}": 0.3,
+        f"{start} for 10ms: power-cut all": 0.5,
+    }
+    return [line for line, probability in odds.items() if rng.random() < probability]
 
 
 def _short_experiment(rng: random.Random) -> Iterator[str]:

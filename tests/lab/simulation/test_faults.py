@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-from dataclasses import replace
 
 import pytest
 from caveau.lab.experiments.run_summary import describe_run
@@ -66,7 +65,9 @@ def test_endless_probing_ends_the_run(monkeypatch):
     reject = AppendSender._handle_rejection
 
     def never_back_up(sender, peer, progress, rejection):
-        reject(sender, peer, progress, replace(rejection, next_index=sender._log.last_index + 1))
+        reject(sender, peer, progress, rejection)
+        if progress.voter:
+            sender.probe(progress, sender._log.last_index + 1)
 
     monkeypatch.setattr(AppendSender, "_handle_rejection", never_back_up)
     assert "in an endless loop" in violations("at 0s for 0.5s: drop AppendEntries n1 -> n3; at 1s: end")

@@ -24,7 +24,7 @@ FIRST_VIOLATIONS = {
     "unsaved-vote": "a vote was forgotten",
     "ack-before-flush": "a commit had no quorum",
     "vote-for-any-log": "a committed entry was lost",
-    "stale-match-index": "a commit had no quorum",
+    "stale-match-index": "a match index was wrong",
     "append-without-check": "two logs do not match",
     "read-without-lease": "a read returned a stale value",
     "two-membership-changes": "a committed entry was lost",
