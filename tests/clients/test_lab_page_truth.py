@@ -229,6 +229,12 @@ def is_true(real, at, rule, text):
             return holds(lambda s: s.role != "leader")
         case "commit", _:
             return begins(lambda s: s.role == "leader" and s.commit >= numbers[0] and s.log[s.commit] == s.term)
+        case "violation", _ if "became leader" in text:
+            return begins(lambda s: s.role == "leader" and s.log.get(numbers[0]) != numbers[1])
+        case "violation", _ if "state machines differ" in text:
+            return holds(lambda s: s.commit >= numbers[0])
+        case "violation", _:
+            return holds(lambda s: s.commit >= numbers[0] and s.log.get(numbers[0]) == numbers[1])
         case "unsafe commit", _:
             return begins(lambda s: s.commit == numbers[0] and s.log[s.commit] == numbers[1] < s.term)
         case "overwrite" | "lost", _:
