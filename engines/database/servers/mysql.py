@@ -273,7 +273,7 @@ class MySql(BlockingServer):
             if cursor.fetchone() == (1,):
                 return False
             cursor.execute(f"SET SESSION wait_timeout = {self._reserve_seconds}")
-        return connection.open
+        return bool(connection.open)
 
     def _replace_reserve(self, connection: pymysql.Connection[Any] | None) -> None:
         with self._reserve_lock:

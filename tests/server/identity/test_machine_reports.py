@@ -7,7 +7,7 @@ from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, PermissionDenied, StorageDamaged
 from caveau.server.process.machine_watcher import report_overdue
 from caveau.tests.server.harness import Server
-from caveau.tests.server.identity.accounts import allow
+from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.identity.test_machines import NAS, ROLE, add, redeem, session, token_without
 
 REPORT, APP = "identity/machine-report", "kv/nas/app"
@@ -100,6 +100,16 @@ async def test_a_deleted_or_recreated_secret_is_a_change(server, token):
     assert await report(server, token, {APP: 1}) not in (first, {APP: 0})
 
 
+async def test_every_project_is_checked_and_learns_of_a_rotation(server, token):
+    projects = {"a": {}, "b": {"secrets": {APP: 1, "kv/bank": 0}}, "c": {"failure": "write"}}
+    await server.call("update", f"{NAS}/tune", {"notify": True})
+    revisions = (await server.call("update", REPORT, {"host": "nas", "projects": projects}, token)).data["revisions"]
+    await server.call("update", f"{NAS}/tune", {"notify": True})
+    assert (await problems(server))[ROLE].cause == "c on nas: a file cannot be written"
+    await rotate(server)
+    assert (await report(server, token, {APP: 1}))[APP] != revisions[APP]
+
+
 async def test_a_machine_learns_nothing_about_other_secrets(server, token):
     secrets = dict.fromkeys(["kv/bank", "kv/none", "kv/nas/../bank", "sys/mounts", "none/a"], 0)
     assert await report(server, token, secrets) == secrets
@@ -141,7 +151,8 @@ async def test_the_machines_that_use_a_secret_are_listed(server, token):
 async def test_only_the_machines_own_login_reports(server, token):
     await server.policy("default", allow("auth/token/create"))
     child = await server.call("update", "auth/token/create", {"meta": {"role_name": "nas"}}, token)
-    for other in (None, child.auth["client_token"]):
+    await add_user(server, "ann")
+    for other in (None, child.auth["client_token"], await log_in(server, "ann")):
         with pytest.raises(PermissionDenied):
             await report(server, other, {APP: 1})
     await report(server, await session(server, await redeem(server, await add(server, name="pi"))), {APP: 1})
@@ -153,6 +164,7 @@ async def test_reports_are_bounded_and_carry_no_text(server, token):
         {"a": "text"},
         {"a\x1b": {}},
         {"a": {"secrets": {APP: "hunter2"}}},
+        {"a": {"secrets": {APP: 2**53}}},
         {"a": {"secrets": {"a" * 257: 1}}},
         {"a": {"secrets": {str(number): 1 for number in range(1001)}}},
         {"a": {"secrets": {f"{number:0256}": 1 for number in range(1000)}}},
@@ -160,6 +172,8 @@ async def test_reports_are_bounded_and_carry_no_text(server, token):
     ):
         with pytest.raises(InvalidRequest):
             await server.call("update", REPORT, {"host": "nas", "projects": projects}, token)
+    with pytest.raises(InvalidRequest):
+        await report(server, token, {}, "\x1b")
     for number in range(32):
         await report(server, token, {}, str(number), failure="hunter2")
     assert "hunter2" not in str(await show(server))

@@ -196,14 +196,15 @@ async def test_the_list_says_what_the_caller_may_not_see(server):
 
 async def test_limits_are_reported(server, monkeypatch):
     monkeypatch.setattr(machines, "_MAX_LISTED_MACHINES", 1)
-    monkeypatch.setattr(machines, "_MAX_REVOKED_SECRET_IDS", 1)
+    monkeypatch.setattr(machines, "_MAX_REVOKED_SECRET_IDS", 2)
     await add(server)
     await add(server, name="pi", grants={})
     listed = await server.call("read", "identity/machine")
     assert len(listed.data["machines"]) == 1
     assert "Only the first 1" in listed.warnings[0]
-    await plain_credential(server)
-    with pytest.raises(InvalidRequest, match="more than 1 secret IDs"):
+    for _ in range(2):
+        await plain_credential(server)
+    with pytest.raises(InvalidRequest, match="more than 2 secret IDs"):
         await server.call("update", f"{NAS}/join-code", {"revoke": True})
 
 
@@ -238,14 +239,31 @@ async def test_a_role_that_never_logged_in_gets_a_code_and_can_be_removed(server
 @pytest.mark.parametrize(("action", "data"), [("remove", {}), ("join-code", {"revoke": True})])
 async def test_tokens_from_an_earlier_role_id_are_revoked(server, action, data, logs_in_again):
     credential = await redeem(server, await add(server))
-    token = await session(server, credential)
+    tokens = [await session(server, credential)]
     await server.call("update", f"{ROLE}/role-id", {"role_id": "new"})
     if logs_in_again:
-        await session(server, credential | {"role_id": "new"})
+        tokens.append(await session(server, credential | {"role_id": "new"}))
     other = await session(server, await redeem(server, await add(server, name="pi")))
-    assert (await server.call("update", f"{NAS}/{action}", data)).data["readable_secrets"] == ["kv/immich"]
-    assert not await server.alive(token)
+    report = (await server.call("update", f"{NAS}/{action}", data)).data
+    assert (report["name"], report["readable_secrets"], report["revoked_sessions"]) == (
+        "nas",
+        ["kv/immich"],
+        len(tokens),
+    )
+    assert not any([await server.alive(token) for token in tokens])
     assert await server.alive(other)
+
+
+async def test_a_code_ends_with_the_user_who_created_its_issuers_token(server):
+    ann = await add_user(server, "ann", allow("*"))
+    await server.call("update", "auth/token/roles/job", {"allowed_entity_aliases": "*"})
+    await server.policy("default", allow("*"))
+    job = await server.token(by=await log_in(server, "ann"), at="auth/token/create/job", entity_alias="job")
+    code = await add(server, job, grants={})
+    assert code.data["expire_time"] == rfc3339(server.clock.time() + 3600)
+    await server.call("update", f"identity/entity/id/{ann}/offboard")
+    with pytest.raises(InvalidRequest, match="not valid"):
+        await redeem(server, code)
 
 
 async def test_a_damaged_entity_of_another_machine_does_not_block_a_removal(server):
@@ -260,7 +278,8 @@ async def test_removing_names_the_other_engines_that_the_machine_could_use(serve
         await server.call("update", f"sys/mounts/{engine}", {"type": engine})
     await server.policy("shop", allow("database/static-creds/shop"))
     await add(server, policies=["shop"])
-    assert "permissions at database/, where" in (await server.call("update", f"{NAS}/remove")).warnings[0]
+    for action, data in (("join-code", {"revoke": True}), ("remove", {})):
+        assert "permissions at database/, where" in (await server.call("update", f"{NAS}/{action}", data)).warnings[0]
 
 
 @pytest.mark.parametrize(("action", "data"), [("remove", {}), ("join-code", {"revoke": True})])

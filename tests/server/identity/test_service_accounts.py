@@ -46,6 +46,7 @@ async def test_the_manifests_read_the_secret_until_the_machine_is_removed(server
     store, secret = yaml.safe_load_all(response.data["manifests"])
     vault = store["spec"]["provider"]["vault"]
     auth = vault["auth"]["kubernetes"]
+    assert (vault["version"], vault.get("namespace")) == ("v2", None)
     assert b64decode(vault["caBundle"]).decode() == cluster.ca
     assert secret["spec"]["secretStoreRef"]["name"] == store["metadata"]["name"]
 
@@ -84,8 +85,16 @@ async def test_no_other_account_is_taken_over(server):
     assert await server.keys_stored() == before
 
 
-async def test_another_role_is_no_machine(server):
-    role = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}
+@pytest.mark.parametrize(
+    "role",
+    [
+        {"audience": "other"},
+        {"bound_service_account_names": "web,api"},
+        {"bound_service_account_namespace_selector": '{"matchLabels": {"team": "shop"}}'},
+    ],
+)
+async def test_another_role_is_no_machine(server, role):
+    await add(server)
     await server.call("update", "auth/kubernetes/role/web", role)
     assert (await server.call("read", "identity/machine")).data["machines"] == []
     with pytest.raises(NotFound):
@@ -99,5 +108,7 @@ async def test_requests_that_do_not_fit_the_machine_are_rejected(server):
     for path, data in (("nas/manifests", {}), ("web/join-code", {}), ("web/manifests", {"ca_cert": "ca.crt"})):
         with pytest.raises(InvalidRequest):
             await server.call("update", f"identity/machine/{path}", data)
+    with pytest.raises(NotFound):
+        await server.call("update", f"{WEB}/remove", {"mount": "approle"})
     with pytest.raises(PermissionDenied):
         await server.call("update", f"{WEB}/manifests", token=await token_without(server, "sys/grants/*"))

@@ -103,6 +103,7 @@ async def test_a_policy_that_denies_generating_a_root_token_denies_a_lockdown(se
 @pytest.mark.parametrize(("path", "body"), [
     ("audit/raw", {"type": "file", "options": {"file_path": "discard", "log_raw": "true"}}),
     ("mounts/sys/tune", {"audit_non_hmac_response_keys": ["keys"]}),
+    ("mounts/sys/tune", {"audit_non_hmac_request_keys": ["key"]}),
 ])  # fmt: skip
 async def test_no_audit_device_learns_the_new_keys(server, tmp_path, path, body):
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
