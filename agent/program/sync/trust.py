@@ -7,6 +7,7 @@ import os
 import pwd
 import shlex
 import stat
+import sys
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -38,8 +39,8 @@ def _writable_by_others(path: Path) -> Iterator[str]:
 
 def _is_shared(path: Path, group_id: int) -> bool:
     """Many systems give each user a group of their own, and let that group write to every new file."""
-    with suppress(AttributeError, OSError):  # With an ACL, the group's bits stand for all of its entries.
-        if "system.posix_acl_access" in os.listxattr(path):
+    with suppress(OSError):  # With an ACL, the group's bits stand for all of its entries.
+        if sys.platform == "linux" and "system.posix_acl_access" in os.listxattr(path):
             return True
     try:
         group, own_names = grp.getgrgid(group_id), {"root", pwd.getpwuid(os.geteuid()).pw_name}
