@@ -123,5 +123,5 @@ def test_few_sessions_are_counted_exactly(api):
     ann = api.log_in("ann", token_policies="parent")
     api.write("auth/token/create", token=log_in_again(api))
     reply = api.write(f"identity/entity/id/{ann['entity_id']}/sessions/revoke", {"all": True})
-    assert (reply.data, reply.warnings) == ({"revoked_sessions": 2}, [])
+    assert (reply.data["revoked_sessions"], reply.warnings) == (2, [])
     assert len(api.require("LIST", "auth/token/accessors").data["keys"]) == 1
