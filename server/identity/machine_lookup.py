@@ -24,9 +24,11 @@ _AUTH_TYPES: Final = {"approle": "AppRole", "kubernetes": "Kubernetes"}  # Each 
 
 class MachineParams(Params):
     name: Annotated[str, Field("Name of the machine, which is the name of its AppRole.", LOWER_NAME)] = ""
-    mount: Annotated[
-        str, Field("Path of the auth method. Defaults to approle, or kubernetes for a service account.")
-    ] = ""
+    mount: Annotated[str, Field("Path of the auth method. A service account defaults to kubernetes.")] = "approle"
+
+    @property
+    def chosen_mount(self) -> str:
+        return self.mount if "mount" in self.given else ""
 
 
 class Machine(NamedTuple):
@@ -76,9 +78,9 @@ class MachineGroup(RouteGroup):
     async def _named(self, req: CoreRequest, p: MachineParams) -> Machine:
         """Like ``_find``. Without a mount, an AppRole comes before a service account."""
         try:
-            return await self._find(req, self._mount(p.mount, *_AUTH_TYPES), p.name)
+            return await self._find(req, self._mount(p.chosen_mount, *_AUTH_TYPES), p.name)
         except NotFound:
-            if not p.mount:
+            if not p.chosen_mount:
                 with suppress(NotFound, PermissionDenied):
                     return await self._find(req, self._mount("", "kubernetes"), p.name)
             raise

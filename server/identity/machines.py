@@ -99,7 +99,10 @@ class MachineRoutes(MachineGroup):
             raise InvalidRequest(
                 "name must have 1 to 64 letters, digits, dots or hyphens, and begin and end with a letter or digit"
             )
-        mount, subrequests = self._mount(p.mount, "kubernetes" if p.service_account else "approle"), Subrequests(req)
+        mount, subrequests = (
+            self._mount(p.chosen_mount, "kubernetes" if p.service_account else "approle"),
+            Subrequests(req),
+        )
         remedy = f'run "caveau machine manifests {p.name}"' if p.service_account else "create a new join code for it"
         role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
         for path, problem in (
