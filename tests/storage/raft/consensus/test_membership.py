@@ -148,3 +148,10 @@ def test_a_leader_that_has_been_replaced_tells_no_node_of_its_removal(leader, is
     leader.step("z", PreVote(5, 1, 0))
     leader.step("b", StaleTermResponse(9))
     assert of_type(NodeRemoved, leader.sent + leader.run_cycle()) == []
+
+
+def test_a_new_address_is_committed_like_any_other_change(leader):
+    outcome = propose_change(leader, membership.change_address("c", "moved"))
+    leader.replicate("b")
+    assert outcome == [leader.raft.log.configuration.index]
+    assert leader.raft.log.configuration.find("c") == Server("c", "moved")
