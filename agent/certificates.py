@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import ssl
 from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -59,8 +60,9 @@ class _PemBundle:
     """The contents of PEM texts: leaf certificates in reverse order, CAs, and private keys indexed by public key."""
 
     def __init__(self, texts: Iterable[str]) -> None:
-        from cryptography import x509  # slow to import
-        from cryptography.hazmat.primitives.serialization import load_pem_private_key
+        from cryptography.hazmat.primitives.serialization import load_pem_private_key  # slow to import
+
+        from ..engines.pki.lenient_der import PARSE_ERRORS, load_certificate
 
         self.certificates: list[x509.Certificate] = []
         self.keys: dict[bytes, str] = {}
@@ -70,12 +72,12 @@ class _PemBundle:
                 if pem[1].endswith("PRIVATE KEY"):
                     self.keys[_public_key_der(load_pem_private_key(pem[0].encode(), None).public_key())] = pem[0] + "\n"
                 elif pem[1] == "CERTIFICATE":
-                    cert = x509.load_pem_x509_certificate(pem[0].encode())
+                    cert = load_certificate(ssl.PEM_cert_to_DER_cert(pem[0]))
                     if _is_ca(cert):
                         self._cas[cert.subject.public_bytes()] = cert
                     else:
                         self.certificates.insert(0, cert)
-            except (ValueError, TypeError):  # corrupt, or encrypted with a passphrase
+            except PARSE_ERRORS:  # corrupt, or encrypted with a passphrase
                 continue
 
     def assemble(self, cert: x509.Certificate) -> IssuedCertificate:
@@ -134,4 +136,4 @@ def _public_key_der(key: Any) -> bytes:
 def _to_pem(cert: x509.Certificate) -> str:
     from cryptography.hazmat.primitives.serialization import Encoding
 
-    return cert.public_bytes(Encoding.PEM).decode()
+    return ssl.DER_cert_to_PEM_cert(cert.public_bytes(Encoding.DER))

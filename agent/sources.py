@@ -72,6 +72,7 @@ class Sources:
         self._saved = saved or Persistence()
         self._entries: dict[Key, HeldSecret] = {}
         self._mounts: dict[str, bool] = {}  # whether they are KV version 2
+        self._unusable_certificates: set[Key] = set()
 
     def set_token(self, token: str) -> None:
         """Switch to a new token and clear the cache, because leases are revoked with the token that created them."""
@@ -79,6 +80,7 @@ class Sources:
         for entry in self._entries.values():
             entry.give_up(TOKEN_REPLACED)
         self._entries.clear()
+        self._unusable_certificates.clear()
 
     def evict_unused(self, used: set[Key]) -> None:
         """Remove every secret and file that is not in ``used`` from this cache and from the persistent cache. Also
@@ -278,11 +280,21 @@ class Sources:
         return self._certificate_entry(certificate, (due - now) / (certificate.not_after - now))
 
     def _issue_certificate(self, key: Key) -> HeldSecret:
-        """Request a new certificate. Raises SecretNotFound if the response has none."""
-        certificate = certificate_from_response((self._client.write(key.path, dict(key.given)) or {}).get("data") or {})
-        if certificate is None:
-            raise SecretNotFound(f"{key.path} did not return a certificate")
-        return self._certificate_entry(certificate, self._config.lease_renewal_threshold)
+        """Request a new certificate. Raises SecretNotFound if there is none, and TemplateError if it is unusable."""
+        params = dict(key.given)
+        if params.get("format") in ("der", "pkcs12_bundle"):
+            raise TemplateError(f"pkiCert reads only PEM: for format={params['format']}, use the function secret")
+        if key not in self._unusable_certificates:
+            data = (self._client.write(key.path, params) or {}).get("data") or {}
+            if certificate := certificate_from_response(data):
+                return self._certificate_entry(certificate, self._config.lease_renewal_threshold)
+            if not data.get("certificate"):
+                raise SecretNotFound(f"{key.path} did not return a certificate")
+            self._unusable_certificates.add(key)  # Each retry would make the server issue and store another one.
+        raise TemplateError(
+            f"{key.path} returned a CA certificate, or one that pkiCert cannot read: use the function secret, or "
+            "correct the cause and restart the agent"
+        )
 
     def _certificate_entry(self, certificate: IssuedCertificate, fraction: float) -> HeldSecret:
         """Build a cache entry that exposes a certificate to templates for this fraction of its remaining lifetime."""

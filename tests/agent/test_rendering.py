@@ -6,6 +6,7 @@ import errno
 import json
 import os
 import stat
+import subprocess
 import time
 from dataclasses import replace
 
@@ -16,14 +17,16 @@ from caveau.agent.files import Destination
 from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
+from caveau.agent.template import TemplateError
 from caveau.server.config import ConfigError
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token
+from caveau.tests.support.tools import find
 from caveau.tests.support.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
-from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key, pkcs12
 
 HEAD = """
 vault {{ address = "{address}" }}
@@ -199,6 +202,61 @@ def test_a_certificate_is_replaced_at_the_threshold_despite_restarts(caveau, hom
     for now in (600, 700, 1100):
         sources = start() if now == restart_after else sources
         assert (render() == first) == (now < 900)
+
+
+def start_sources(caveau: Server, home: Home) -> Sources:
+    text = make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/app"').replace("$HOME", str(home.directory))
+    settings = load([str(home.write("agent.hcl", text))])
+    sources = Sources(create_client(settings.vault, ""), settings.template_config)
+    sources.set_token(caveau.token)
+    return sources
+
+
+def test_a_certificate_of_an_old_ca_is_rendered_and_kept_over_a_restart(caveau: Server, home: Home) -> None:
+    def openssl(arguments):
+        subprocess.run([find("openssl"), *arguments.split()], cwd=home.directory, check=True)
+
+    def read():
+        key = Key("pkiCert", "pki/issue/web", (("common_name", "a.example"),))
+        return start_sources(caveau, home).get(key, str(home.directory / "app")).fields
+
+    home.write("old", "[req]\nprompt=no\nutf8=yes\nstring_mask=nombstr\ndistinguished_name=dn\n[dn]\nL=Köln\nCN=CA\n")
+    openssl(
+        "req -x509 -config old -newkey ed25519 -nodes -keyout key -out ca -addext basicConstraints=critical,CA:TRUE "
+        "-addext keyUsage=keyCertSign,cRLSign"
+    )
+    caveau.write("sys/mounts/pki", {"type": "pki"})
+    caveau.write("pki/config/ca", {"pem_bundle": home.read("ca") + home.read("key")})
+    caveau.write("pki/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    first = read()
+    assert first["CA"] == home.read("ca")
+    home.write("app", first["Cert"] + first["CA"] + first["Key"])
+    openssl("verify -no_check_time -CAfile ca app")
+    assert read()["Cert"] == first["Cert"]
+
+
+@pytest.mark.parametrize(("path", "form", "issued"), [
+    ("issue/web", "pkcs12_bundle", 0), ("issue/web", "der", 0), ("root/sign-intermediate", "pem", 1),
+])  # fmt: skip
+def test_an_unusable_certificate_is_not_issued_at_every_retry(caveau, home, path, form, issued):
+    mount_pki(caveau)
+    request = caveau.client.write("pki/intermediate/generate/internal", common_name="a", key_type="ec")["data"]["csr"]
+    key = Key("pkiCert", f"pki/{path}", (("common_name", "a"), ("format", form), ("csr", request), ("ttl", "1h")))
+    sources = start_sources(caveau, home)
+    for _ in range(3):
+        with pytest.raises(TemplateError, match="use the function secret"):
+            sources.get(key)
+    assert len(caveau.client.list("pki/certs")["data"]["keys"]) == 1 + issued
+
+
+def test_the_function_secret_renders_a_pkcs12_archive(caveau: Server, home: Home) -> None:
+    mount_pki(caveau)
+    contents = "{{ (secret `pki/issue/web` `common_name=a` `format=pkcs12_bundle`).Data.certificate | base64Decode }}"
+    archive = home.directory / "web.p12"
+    with home.agent(make_config(caveau, home, f'contents = "{contents}"\ndestination = "{archive}"')):
+        until(archive.exists)
+    key, certificate, _ = pkcs12.load_key_and_certificates(archive.read_bytes(), b"changeit")
+    assert key.public_key() == certificate.public_key()
 
 
 def public_keys(home: Home) -> tuple[bytes, bytes]:
