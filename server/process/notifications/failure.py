@@ -17,6 +17,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 _NAME_MISMATCH_CODES = 62, 64  # OpenSSL's, for a hostname and an IP address. Python's message quotes the name.
+_HTTP_STATUS = re.compile(r"\berror=(\d{3})(?:\d\d)?\b")  # ntfy appends two digits of its own, as in 40301.
 
 
 class Failure(logging.Handler):
@@ -24,7 +25,7 @@ class Failure(logging.Handler):
     """Completes a sentence that starts with the name of the service."""
 
     def emit(self, record: logging.LogRecord) -> None:
-        if record.levelno >= logging.WARNING and (status := re.search(r"\berror=(\d{3})\b", record.getMessage())):
+        if record.levelno >= logging.WARNING and (status := _HTTP_STATUS.search(record.getMessage())):
             self.reason = f"returned status {status[1]}"
             return
         error = sys.exception()  # Apprise logs from its ``except`` blocks

@@ -53,7 +53,8 @@ class Ntfy:
 
 
 @pytest.fixture
-def ntfy(tmp_path):
+def ntfy(tmp_path, request):
+    """An ntfy server. An indirect parameter sets the access of anonymous clients."""
     port, config = free_port(), tmp_path / "ntfy/server.yml"
     config.parent.mkdir()
     # With its default cache in memory, ntfy returns 500 if a poll and a new message arrive together.
@@ -61,5 +62,7 @@ def ntfy(tmp_path):
         f'listen-http: "127.0.0.1:{port}"\nvisitor-request-limit-exempt-hosts: "127.0.0.1"\n'
         f'cache-file: "{config.parent}/cache.db"\ncache-startup-queries: "pragma journal_mode = WAL;"\n'
     )
-    with run_process([find("ntfy"), "serve", f"--config={config}"], config.parent, port):
+    access = getattr(request, "param", "")
+    flags = [f"--auth-file={config.parent}/users.db", f"--auth-default-access={access}"] if access else []
+    with run_process([find("ntfy"), "serve", f"--config={config}", *flags], config.parent, port):
         yield Ntfy(port)
