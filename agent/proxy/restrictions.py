@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import posixpath
 import re
 from typing import Final
@@ -64,6 +65,18 @@ def reject_unauthenticated(listener: ListenerConfig, body: bytes) -> HttpRespons
 def redact(listener: ListenerConfig, path: str, body: bytes) -> bytes:
     """Return the body of a response without the values that the listener's ``redact_*`` settings hide."""
     hidden = redacted_fields(listener)
-    if hidden and _STATUS_PATHS.fullmatch(_canonical(path)):
+    if hidden and (status := _STATUS_PATHS.fullmatch(_canonical(path))) and not _is_secret(body, status[2]):
         return redact_json(body, hidden)
     return body
+
+
+def _is_secret(body: bytes, endpoint: str) -> bool:
+    """Return whether a response comes from a mount. Its path cannot tell, because a mount looks like a namespace."""
+    try:
+        response = json.loads(body)
+    except ValueError:
+        return False
+    if not isinstance(response, dict) or "data" not in response:
+        return False
+    # Only this status has "data". Other endpoints do not rely on mount_type, which older servers omit.
+    return endpoint != "internal/ui/address" or response.get("mount_type", "") not in ("", "system", "ns_system")

@@ -338,6 +338,18 @@ def test_a_listener_hides_api_addr(caveau: Server, home: Home) -> None:
         assert send_request(address, "/v1/sys/internal/ui/address")[2]["data"]["api_addr"] == ""
 
 
+def test_a_secret_whose_path_looks_like_a_status_is_not_redacted(caveau: Server, home: Home) -> None:
+    fields = {"version": "1.2", "api_addr": "nas"}
+    caveau.write("sys/namespaces/redacted", {})
+    with proxy(caveau, home, token="", listener="redact_version = true\nredact_addresses = true") as address:
+        for path in ("secret/data/app/sys/health", "secret/data/sys/internal/ui/address"):
+            caveau.write(path, {"data": fields})
+            secret = send_request(address, f"/v1/{path}", X_Vault_Token=caveau.token)[2]["data"]
+            assert (secret["data"], secret["metadata"]["version"]) == (fields, 1)
+        assert send_request(address, "/v1/redacted/sys/seal-status")[2]["version"] == ""
+        assert send_request(address, "/v1/redacted/sys/internal/ui/address")[2]["data"]["api_addr"] == ""
+
+
 def test_a_fragment_does_not_bypass_the_settings_of_a_listener(caveau: Server, home: Home) -> None:
     settings = "redact_version = true\ndisable_unauthed_generate_root_endpoints = true"
     with proxy(caveau, home, token="", listener=settings) as address:

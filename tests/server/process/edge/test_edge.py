@@ -366,6 +366,8 @@ async def test_listeners_can_redact_the_version_and_cluster_name(server):
         for path in ("/v1/sys/health", "/v1/sys/seal-status"):
             status = (await http.request("GET", path, token="")).json
             assert status["version"] == status["caveau_version"] == status["cluster_name"] == ""
+        await server.call("update", "cubbyhole/sys/health", {"version": "1.2"})
+        assert (await http.request("GET", "/v1/cubbyhole/sys/health")).json["data"] == {"version": "1.2"}
     async with serving(server) as http:
         assert (await http.request("GET", "/v1/sys/health", token="")).json["version"]
 
