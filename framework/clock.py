@@ -128,7 +128,7 @@ class FakeClock(Clock):
 
 
 class _PlainClock(Clock):
-    """Adds the methods of ``Clock`` to another object, which keeps all state."""
+    """Adds the methods of ``Clock`` to another object, which keeps all state that it accepts."""
 
     def __init__(self, source: Any) -> None:
         vars(self)["_source"] = source
@@ -143,8 +143,13 @@ class _PlainClock(Clock):
         # A patched method stays here. On the source, undoing the patch would make ``time`` call itself.
         if hasattr(Clock, name):
             vars(self)[name] = value
-        else:
+            return
+        try:
             setattr(self._source, name, value)
+        except (AttributeError, TypeError, ValueError):  # The source is frozen, has slots, or is a validated model.
+            vars(self)[name] = value
+        else:
+            vars(self).pop(name, None)
 
     def __delattr__(self, name: str) -> None:
         if name in vars(self):

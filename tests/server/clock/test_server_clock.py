@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+from dataclasses import dataclass
 
 import pytest
 from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock
@@ -178,6 +179,21 @@ def test_a_plugin_test_moves_its_clock_through_the_engine(monkeypatch):
     assert clock.time() == copy.deepcopy(clock).time() == 1060
     del clock.now
     assert clock.time() == 1000
+
+
+@pytest.mark.parametrize("options", [{}, {"slots": True}, {"frozen": True}, {"slots": True, "frozen": True}])
+def test_a_plugin_test_adds_attributes_to_any_clock(options):
+    @dataclass(**options)
+    class Plain:
+        def time(self):
+            return 5
+
+    clock = as_clock(Plain())
+    clock.calls = 1
+    clock.calls += 1
+    assert (clock.calls, clock.time()) == (2, 5)
+    del clock.calls
+    assert not hasattr(clock, "calls")
 
 
 def test_a_confirmation_needs_an_operator_and_ends_with_the_next_jump():
