@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import getpass
 import os
 import shutil
@@ -65,19 +66,20 @@ def _connect_with_certificate(run: Invocation, user: str) -> int:
 def _sign_for_user(run: Invocation, body: dict[str, str], user: str) -> Secret | None:
     """Request a certificate for ``-valid-principals``, or else for the remote user.
 
-    For an account from ``-l`` or ``-o User``, also request the caller's own name, as far as the role allows either.
-    Hosts admit people to a shared account by that name, with ``AuthorizedPrincipalsFile``.
+    If the role denies an account from ``-l`` or ``-o User``, request the caller's own name instead. Hosts admit people
+    to a shared account by that name, with ``AuthorizedPrincipalsFile``.
     """
     principals = run.flags.get_string("valid-principals")
-    if not principals and not any(argument.startswith(f"{user}@") for argument in run.args):
-        own_name = run.args[0].rpartition("@")[0] or getpass.getuser()
-        for names in (f"{user},{own_name}", own_name) if own_name != user else ():
-            try:
-                return _sign_key(run, body | {"valid_principals": names})
-            except APIError as error:
-                if error.status not in (400, 403):
-                    raise
-    return _sign_key(run, body | {"valid_principals": principals or user})
+    try:
+        return _sign_key(run, body | {"valid_principals": principals or user})
+    except APIError as error:
+        is_explicit = principals or any(argument.startswith(f"{user}@") for argument in run.args)
+        if error.status in (400, 403) and not is_explicit and (own_name := getpass.getuser()) != user:
+            with contextlib.suppress(APIError):  # The first error names the account that the user asked for.
+                secret = _sign_key(run, body | {"valid_principals": own_name})
+                terminal.error(f"The principal {user} was denied, so the certificate is for {own_name}.")
+                return secret
+        raise
 
 
 def _sign_key(run: Invocation, body: dict[str, str]) -> Secret | None:

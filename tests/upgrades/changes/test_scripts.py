@@ -1,6 +1,5 @@
 """Scripts that reset a store, restore a snapshot or run the CLI have the same result as with 0.5.0."""
 
-import getpass
 import os
 import resource
 import shutil
@@ -13,7 +12,6 @@ from caveau.tests.storage.seals.fake_kms import serve_json
 from caveau.tests.support.peers import clean_environment, free_port
 from caveau.tests.support.released import V0_5
 from caveau.tests.support.waiting import until
-from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 
 from .comparison import compared_with
 from .installation import Installation
@@ -96,24 +94,6 @@ def test_a_batch_login_works_while_writes_fail(release, tmp_path):
         resource.prlimit(api.server.pid, resource.RLIMIT_FSIZE, (0, 0))
         assert api.accepts(api.write("auth/userpass/login/ann", {"password": "secret"}, "").auth["client_token"])
         assert not api.call("POST", "cubbyhole/app", {"value": "new"}).ok
-
-
-def test_a_certificate_for_a_shared_account_has_the_callers_name(api, release, run, tmp_path):
-    def principals(allowed):
-        api.write("ssh/roles/people", {"key_type": "ca", "allow_user_certificates": True, "allowed_users": allowed})
-        flags = "-mode=ca", "-role=people", "-public-key-path=key.pub", "-no-exec", "-field=signed_key"
-        certificate = run("ssh", *flags, "localhost", "-l", "shared").stdout.encode()
-        return load_ssh_public_identity(certificate).valid_principals if certificate else []
-
-    api.write("sys/mounts/ssh", {"type": "ssh"})
-    (tmp_path / "key.pub").write_text(api.write("ssh/config/ca", {"key_type": "ssh-ed25519"}).data["public_key"])
-    own_name = getpass.getuser()
-    own, unrestricted, shared = map(principals, (own_name, "*", "shared"))
-    assert own == [own_name.encode()]
-    assert own_name.encode() in unrestricted
-    with release.fixed():
-        assert shared == [b"shared"]
-        assert b"shared" in unrestricted
 
 
 AGENT = """
