@@ -168,6 +168,7 @@ def build_ca_subject(
     existing_subjects: Iterable[x509.Name],
     default: Names = NO_NAMES,
     ancestors: Iterable[Issuer] | None = None,
+    root_extensions: Extensions = (),
 ) -> tuple[x509.Name, Extensions]:
     """Return the subject for a CA certificate, and the extension with its subject alternative names (SANs).
 
@@ -177,6 +178,7 @@ def build_ca_subject(
 
     Unless ``ancestors`` (the issuers above this CA) is None, a common name that looks like a host name is also added as
     a SAN, as in Vault. It is omitted if their name constraints forbid it, because clients would reject the whole chain.
+    A root is its own issuer, so the constraints in its ``root_extensions`` count too.
     """
     names = requested_names(p)
     names = replace(
@@ -191,7 +193,9 @@ def build_ca_subject(
         subject_name = subject.build(subject.attributes(vars(p)), names)
     if ancestors is not None and not p.exclude_cn_from_sans:
         with_common_name = names.with_common_name()
-        names = names if constraints.violations_by_issuer(with_common_name, ancestors) else with_common_name
+        violations = constraints.violations_by_issuer(with_common_name, ancestors)
+        if not violations and constraints.allows(root_extensions, with_common_name):
+            names = with_common_name
     return subject_name, certificate_builder.alternative_names(names, subject_name)
 
 

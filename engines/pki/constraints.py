@@ -52,16 +52,25 @@ def check(certificate: bytes, issuer: Issuer, ancestors: Sequence[Issuer]) -> li
 
 def violations_by_issuer(names: Names, issuers: Iterable[Issuer]) -> dict[str, str]:
     """Return an error message, by issuer ID, for each issuer whose name constraints forbid one of the SANs."""
-    kinds: dict[type[x509.GeneralName], Sequence[Any]] = {
-        x509.DNSName: names.hosts, x509.RFC822Name: names.emails, x509.IPAddress: names.addresses,
-        x509.UniformResourceIdentifier: names.uris,
-    }  # fmt: skip
     return {
         issuer.id: f"the name constraints of the issuer {issuer.certificate.subject.rfc4514_string()} do not allow"
         f" {', '.join(map(str, violations))}"
         for issuer in issuers
-        if issuer.constraints is not None and (violations := forbidden_names(kinds, issuer.constraints))
+        if issuer.constraints is not None and (violations := _violations(names, issuer.constraints))
     }
+
+
+def allows(extensions: Extensions, names: Names) -> bool:
+    """Return whether the name constraints among ``extensions``, if any, allow all SANs."""
+    return not any(_violations(names, value) for value, _ in extensions if isinstance(value, x509.NameConstraints))
+
+
+def _violations(names: Names, limits: x509.NameConstraints) -> list[Any]:
+    kinds: dict[type[x509.GeneralName], Sequence[Any]] = {
+        x509.DNSName: names.hosts, x509.RFC822Name: names.emails, x509.IPAddress: names.addresses,
+        x509.UniformResourceIdentifier: names.uris,
+    }  # fmt: skip
+    return forbidden_names(kinds, limits)
 
 
 def _has_allowed_chain(

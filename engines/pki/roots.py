@@ -195,11 +195,11 @@ class RootRoutes(CaGenerationBase):
         ``before`` holds the existing issuers. If some have the same key, their subject encoding and key identifier are
         reused.
         """
-        subject, names = build_ca_subject(p, before.subjects(key), ancestors=())
+        limits = authority_extensions(p, p.max_path_length if p.max_path_length >= 0 else None)
+        subject, names = build_ca_subject(p, before.subjects(key), ancestors=(), root_extensions=limits)
         validity = self.authority_lifetime(p)
         public, private = key.public, await self.private_key(key)
-        max_path_length = p.max_path_length if p.max_path_length >= 0 else None
-        extensions = [*authority_extensions(p, max_path_length), *names]
+        extensions = [*limits, *names]
         id_ = new_id()
         signature_algorithm = algorithm(private, p.signature_bits, pss=p.use_pss)
         template = CertificateTemplate(subject, public, validity, extensions, before.identifier(key))

@@ -115,3 +115,13 @@ async def test_linters_report_no_findings(pki, lint, openssl, kind):
         assert "leaf: revoked" in await openssl(
             "ocsp", "-respin", "answer", "-no_nonce", *ocsp_options, answer=response
         )
+
+
+async def test_a_root_with_a_one_word_name_satisfies_its_own_constraints(pki, openssl):
+    root = await pki.post("root/generate/exported", common_name="Home", key_type="ec", permitted_dns_domains="lan")
+    # OpenSSL does not check the names of a trust anchor, so it gets a copy that has another subject.
+    files = {"root": root["certificate"], "key": root["private_key"]}
+    convert = "x509", "-copy_extensions", "copy", "-subj", "/O=Copy"
+    await openssl(*convert, "-x509toreq", "-in", "root", "-key", "key", "-out", "csr", **files)
+    await openssl(*convert, "-req", "-in", "csr", "-CA", "root", "-CAkey", "key", "-out", "copy")
+    assert "copy: OK" in await openssl("verify", "-no_check_time", "-CAfile", "root", "copy")

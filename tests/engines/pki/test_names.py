@@ -269,7 +269,10 @@ async def test_ca_common_name_that_looks_like_a_host(ca):
         return [name for sans in san_extensions for name in sans.get_values_for_type(x509.DNSName)]
 
     limits = {"permitted_dns_domains": "example.com", "issuer_name": "limited"}
-    assert hosts(await ca.root(common_name="ca.example.org", **limits)) == ["ca.example.org"]
+    assert hosts(await ca.root(common_name="root.example.com", **limits)) == ["root.example.com"]
+    assert hosts(await ca.root(common_name="Home")) == ["Home"]
+    assert hosts(await ca.root(common_name="Home", permitted_dns_domains="lan")) == []
+    assert hosts(await ca.root(common_name="ca.lan", excluded_dns_domains="lan")) == []
     assert hosts(await ca.root(common_name="ca.example.org", exclude_cn_from_sans=True)) == []
     csr = (await ca.post("intermediate/generate/internal", common_name="Int", key_type="ec"))["csr"]
     for name, expected in (("ca.example.com", ["ca.example.com"]), ("Int", [])):
