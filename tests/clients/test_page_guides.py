@@ -419,7 +419,7 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     page.fill("File for the CA's public key", "/etc/ssh/a b")
     page.wait_for_text("Enter an absolute path without spaces")
     page.fill("File for the CA's public key", f"{tmp_path}/ca.pub")
-    page.fill("Host", "web.invalid")
+    page.fill("Host", "127.0.0.1")  # Vault's CLI resolves it.
     page.toggle("operators")
     accessible()
     client.sys.create_or_update_policy("ssh-admins", 'path "*" { capabilities = ["read"] }')
@@ -453,6 +453,10 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     with pytest.raises(AssertionError, match="permission denied"):
         run(commands, tmp_path, shell | {"VAULT_TOKEN": logins["ben"]["client_token"]})
     assert "welcome" in run(commands, tmp_path, shell | {"VAULT_TOKEN": logins["ann"]["client_token"]})
+    keys = "-public-key-path=.ssh/id_ed25519.pub -private-key-path=.ssh/id_ed25519"  # Its default is id_rsa.
+    with_vault = commands.replace("caveau ssh", f"{find('vault')} ssh {keys}")
+    assert with_vault != commands
+    assert "welcome" in run(with_vault, tmp_path, shell | {"VAULT_TOKEN": logins["ann"]["client_token"]})
     with pytest.raises(InvalidRequest, match="stranger"):
         client.write("ssh/sign/admins", public_key=(tmp_path / "host.pub").read_text(), valid_principals="stranger")
 
@@ -463,6 +467,12 @@ def test_sshd_accepts_a_login_with_the_copied_configuration(page, accessible, cl
     page.wait_for_text("The role admins already exists.")
     assert client.read("ssh/config/ca")["data"]["public_key"].strip() == (tmp_path / "ca.pub").read_text().strip()
     assert "stranger" not in client.read("ssh/roles/admins")["data"]["allowed_users"]
+    page.fill("Name", "terminal")
+    page.toggle("Allow port, agent and X11 forwarding (for jump hosts and “vault ssh”)")
+    page.click("Create role")
+    page.wait_for_text("Configure each host")
+    role = client.read("ssh/roles/terminal")["data"]
+    assert (role["allowed_extensions"], role["default_extensions"]) == ("", {"permit-pty": ""})
 
 
 def test_postgresql_users_get_the_chosen_access(page, accessible, client, page_server, postgresql, shell, tmp_path):

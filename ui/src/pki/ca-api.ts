@@ -94,7 +94,7 @@ export async function createRootCa({ mount, name, domains, ttl }: RootCaOptions)
   }
   const settings = {
     common_name: name,
-    // A one-word name would become a SAN outside the CA's own name constraints, which Go-based proxies can reject.
+    // The name is a label, even if it looks like a host name.
     exclude_cn_from_sans: true,
     key_type: "ec",
     ttl,

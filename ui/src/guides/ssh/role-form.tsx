@@ -16,13 +16,16 @@ export interface SshRole {
 /** Excludes `*`, which would allow every user, and a leading hyphen, which ssh would take for an option. */
 const USERNAME = /^\w[\w.@-]*$/;
 
+/** `vault ssh` always requests all of these, and fails if the role denies one. */
+const EXTENSIONS = "permit-pty,permit-port-forwarding,permit-agent-forwarding,permit-X11-forwarding,permit-user-rc";
+
 /** Renders the form that creates a role for user certificates. */
 export function SshRoleForm({ mount, onCreated }: { mount: string; onCreated: (role: SshRole) => void }): JSX.Element {
   const changes = useChanges();
   const [name, setName] = useState("admins");
   const [usernames, setUsernames] = useState("");
   const [ttl, setTtl] = useState("8h");
-  const [allowForwarding, setAllowForwarding] = useState(false);
+  const [allowForwarding, setAllowForwarding] = useState(true);
   const create = async (): Promise<void> => {
     const users = parseNameList(usernames);
     const [defaultUser] = users;
@@ -35,6 +38,7 @@ export function SshRoleForm({ mount, onCreated }: { mount: string; onCreated: (r
         allow_user_certificates: true,
         allowed_users: users.join(","),
         default_user: defaultUser,
+        allowed_extensions: allowForwarding ? EXTENSIONS : "",
         default_extensions: { "permit-pty": "", ...(allowForwarding ? { "permit-port-forwarding": "" } : {}) },
         ttl,
         max_ttl: ttl,
@@ -61,7 +65,7 @@ export function SshRoleForm({ mount, onCreated }: { mount: string; onCreated: (r
         hint="Caveau cannot revoke SSH certificates, so keep their lifetime short."
       />
       <Checkbox
-        label="Allow port forwarding, which jump hosts need"
+        label="Allow port, agent and X11 forwarding (for jump hosts and “vault ssh”)"
         checked={allowForwarding}
         onChange={setAllowForwarding}
       />
