@@ -12,7 +12,7 @@ import pytest
 pytestmark = pytest.mark.heavy
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("cli", "framework", "server", "storage", "auth", "engines")
+PACKAGES = ("agent", "cli", "framework", "server", "storage", "auth", "engines")
 
 
 @cache
