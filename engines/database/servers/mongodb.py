@@ -46,6 +46,7 @@ _IMPLIED_BY_TLS = re.compile(
     r"|(protocol|min(protocol)?version)=(tlsv?)?1\.?[012]?"
 )
 """Matches the options that restrict no more than the driver does whenever it uses TLS."""
+_ENABLES_TLS = re.compile(r"[?&;](tls|ssl)=true[&;]", re.IGNORECASE)
 _PRIVATE_KEY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?=-----BEGIN |\Z)", re.DOTALL)
 _WRONG_PASSWORD = 18  # A MongoDB error code.
 _REJECTION_CODES = {2, 9, 11, 13, 14, 31, 59, 51003}
@@ -106,7 +107,9 @@ class MongoDb(DatabaseServer):
                 f"connection_url: the option {ignored_option[:64]!r} or its value is not supported, or is cancelled by "
                 "a repetition: use tls=true once, and set tls_ca and tls_certificate_key"
             )
-            _log.warning("%s: %s", self._name, self.config_error)  # A stored connection keeps working.
+            _log.warning("%s: %s", self._name, self.config_error)  # A stored connection is not rejected.
+        # The driver would let an empty repetition cancel tls=true, and then send new passwords in plain text.
+        self._forces_tls = not query.get("tls") and bool(_ENABLES_TLS.search(self._url))
         self._key_password = query.get("tlscertificatekeyfilepassword", "")
         mechanism = query.get("authmechanism", "").upper()
         if mechanism not in _MECHANISMS:
@@ -251,6 +254,8 @@ class MongoDb(DatabaseServer):
     def _create_client(self, **overrides: Any) -> pymongo.AsyncMongoClient[dict[str, Any]]:
         """Create a client without connecting. This reads files, so do not call it on the event loop."""
         options: dict[str, Any] = {**_CLIENT_OPTIONS, "server_selector": self._select_permitted_servers, **overrides}
+        if self._forces_tls:
+            options["tls"] = True
         with contextlib.ExitStack() as stack:
             try:
                 if self._settings.tls_ca:  # The driver accepts only files, and reads them now.
