@@ -21,6 +21,7 @@ TOPICS: Final = {
     **KINDS,
 }
 """What a message can report, with the most urgent first."""
+_RESTORE_ADVICE: Final = "Its data is missing. Restore a snapshot, or see its log to start again without the data."
 
 
 class Message(NamedTuple):
@@ -30,15 +31,21 @@ class Message(NamedTuple):
     """Apprise's type of notification: ``info``, ``success`` or ``failure``."""
 
 
-def compose(notice: Notice, config: ServerConfig, public_address: str = "") -> Message:
-    """Return the message for a notice. It has the advice for the most urgent problem, and a link for the rest."""
+def compose(notice: Notice, config: ServerConfig, public_address: str = "", *, awaits_restore: bool = False) -> Message:
+    """Return the message for a notice. It has the advice for the most urgent problem, and a link for the rest.
+
+    ``awaits_restore`` is whether the server has lost its volume, so that there is nothing to unseal or to verify.
+    """
     server = f"Caveau on {config.notify.server_name or socket.gethostname()}"
     sentences = []
     if notice.current:
         first = next(topic for kind, topic in TOPICS.items() if kind in notice.current)
         count = "a problem" if len(notice.current) == 1 else f"{len(notice.current)} problems"
         verb = "still has" if notice.is_reminder else "has"
-        sentences += [f"{server} {verb} {count}: {_titles(notice.current)}.", first.advice]
+        sentences += [
+            f"{server} {verb} {count}: {_titles(notice.current)}.",
+            _RESTORE_ADVICE if awaits_restore else first.advice,
+        ]
     if notice.ended:
         these = "this problem" if len(notice.ended) == 1 else "these problems"
         sentences.append(f"{'It' if notice.current else server} no longer has {these}: {_titles(notice.ended)}.")

@@ -91,7 +91,9 @@ class Notifier:
             reported_elsewhere = await core.ha.fetch_notified_problems()
         if notice := history.take_due(now, self._config.delay, reported_elsewhere):
             await self._sync_file()  # so that the backoff also applies to a server that is killed during each delivery
-            outcome = await deliver(self._config.urls, compose(notice, core.config, core.public_address.value.url))
+            awaits_restore = core.sealed and core.seal.accepts_snapshot
+            message = compose(notice, core.config, core.public_address.value.url, awaits_restore=awaits_restore)
+            outcome = await deliver(self._config.urls, message)
             core.problems.replace(UNDELIVERED, {"": f"failed to notify: {outcome.error}"} if outcome.error else {})
             if outcome.is_delivered:
                 history.mark_delivered(notice, now)

@@ -17,6 +17,8 @@ from caveau.framework.concurrency.tasks import cancel_and_wait
 from caveau.framework.problems import AdvanceNotice
 from caveau.server.config import ConfigError, StorageConfig, load
 from caveau.server.config.model import NotifyConfig
+from caveau.server.process.kubernetes.api import KubernetesObject
+from caveau.server.process.kubernetes.chart_setup import ChartSetup
 from caveau.server.process.notifications import notifier
 from caveau.server.process.notifications.delivery import Outcome, deliver
 from caveau.server.process.notifications.history_file import HistoryFile, history_path
@@ -78,6 +80,18 @@ async def test_a_message_names_the_server_the_problem_and_the_remedy_but_no_secr
         f"`caveau lease revoke -sync` with the lease ID. {link}",
         f"Caveau on pi no longer has this problem: an expired credential is still valid. {link}",
     ]
+
+
+@pytest.mark.parametrize("is_lost", [True, False])
+async def test_a_pod_without_its_volume_must_be_restored_rather_than_unsealed(start, mailbox, is_lost):
+    server = await start(urls=(mailbox.url,))
+    await server.call("update", "sys/seal")
+    await eventually(lambda: server.core.sealed)
+    if is_lost:
+        ChartSetup(server.core, KubernetesObject("ConfigMap", "caveau-initialized"))._report_loss()
+    await wait(server, 6)
+    (message,) = mailbox.messages
+    assert ("Restore a snapshot" in message, "Unseal it" in message) == (is_lost, not is_lost)
 
 
 async def test_a_failed_delivery_is_a_problem_until_a_retry_succeeds(start, mailbox, caplog):
