@@ -48,6 +48,10 @@ class APIError(ClientError):
         return "; ".join(errors) or str(self)
 
 
+class RawResponseError(APIError):
+    """An error response that is not in the API's format, such as the error page of a reverse proxy."""
+
+
 class Client:
     """A client for one server and one token. ``sleep`` waits between retries."""
 
@@ -262,7 +266,7 @@ class Client:
             return APIError(f"{preamble}Errors:\n\n", response.status, secret)
         raw = response.body.decode(errors="replace")
         hint = f"\n\n{LOGIN_HINT}" if response.status in (401, 403) else ""  # the server's own errors are JSON
-        return APIError(f"{preamble}Raw Message:\n\n{raw}{hint}", response.status, retry_after=retry_after)
+        return RawResponseError(f"{preamble}Raw Message:\n\n{raw}{hint}", response.status, retry_after=retry_after)
 
     def _is_api_not_found(self, body: Any) -> bool:
         """Return whether a 404 with this body came from the Vault API, and so means that the path has no value.

@@ -199,7 +199,7 @@ def _serve(run: Invocation, signals: Signals) -> int:
     except ConfigError as error:
         from .setup_advice import advice_for
 
-        advice = "".join(advice_for(path) for path in paths if str(error).startswith(path))
+        advice = "".join(advice_for(path) for path in paths if error.origin.startswith(path))
         raise CommandError(f"{error}{advice}", 1) from None
 
 

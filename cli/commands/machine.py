@@ -37,7 +37,7 @@ def add(run: Invocation) -> int:
         try:
             response = run.client.write(_PATH, body)
         except APIError as e:
-            if "no AppRole auth method" not in e.reason:
+            if e.status != 404 or not _supports_machines(run):
                 raise
             # A new mount serves requests only after its commit, so the server cannot do this in the same request.
             run.client.write(f"sys/auth/{body['mount'] or 'approle'}", {"type": "approle"})
@@ -47,6 +47,15 @@ def add(run: Invocation) -> int:
         terminal.warn(f"It cannot read anything yet. Run: caveau grant add -user=machine-{code['name']} PATH")
     secrets = _example_secrets(run, code["entity_id"], paths) if run.is_table else []
     return run.print_once(lambda: _print_code(run, code, f"Added the machine {code['name']}.", secrets))
+
+
+def _supports_machines(run: Invocation) -> bool:
+    """Vault and older releases return 404 because they lack the route, and must not be left with a new auth method."""
+    try:
+        run.client.request("GET", _PATH)
+    except APIError as e:
+        return e.status != 404
+    return True
 
 
 def _add_service_account(run: Invocation, body: dict[str, Any]) -> int:

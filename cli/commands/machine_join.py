@@ -10,7 +10,7 @@ from ipaddress import ip_address
 
 from ...framework.host.files import write_private
 from .. import transport
-from ..client import APIError, ClientError
+from ..client import APIError, ClientError, RawResponseError
 from ..command import Command
 from ..errors import CommandError
 from ..files import read_text
@@ -165,7 +165,7 @@ def _redeem(server: MachineCredential, code: JoinCode) -> MachineCredential:
     try:
         data = client.with_settings(token=code.wrapping_token).request_data("PUT", "sys/wrapping/unwrap")
     except APIError as e:
-        if "wrapping token is not valid" not in e.reason:
+        if e.status != 400 or isinstance(e, RawResponseError):
             raise
         raise CommandError(
             f"The join code has expired or was already used. {advice} If someone else may have used it, add -revoke."

@@ -274,7 +274,9 @@ class ClusterNode(Listener):
                 port = self.port.bind(*split_address(address))
             except OSError as error:
                 prefix = f"{listener.origin}: " if listener.origin else ""
-                raise ConfigError(f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}") from None
+                raise ConfigError(
+                    f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}", origin=listener.origin
+                ) from None
         self.address = self._advertised_address(port or 8201)
 
     def _advertised_address(self, default_port: int) -> str:

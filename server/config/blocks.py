@@ -21,11 +21,14 @@ _DISABLED_VALUES: tuple[Value, ...] = (False, "", "false", [])
 
 
 class ConfigError(Exception):
-    """The configuration cannot be used. The message has one line for each problem, with its file and line."""
+    """The configuration cannot be used. The message has one line for each problem, with its file and line.
 
-    def __init__(self, *problems: str) -> None:
+    ``origin`` is the server's configuration file that is at fault, if there is one. A line number may follow it.
+    """
+
+    def __init__(self, *problems: str, origin: str = "") -> None:
         super().__init__("\n".join(problems))
-        self.problems = problems
+        self.problems, self.origin = problems, origin
 
 
 def with_location(source: str, line: int, message: str) -> str:

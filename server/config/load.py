@@ -46,13 +46,15 @@ def decode_each(
     check_permissions = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
     documents: list[_T] = []
     problems: list[str] = []
+    origin = ""
     for file in _find_files(tuple(paths), check_permissions):
         try:
             documents.append(decoder(_read_file(file, check_permissions), str(file)))
         except ConfigError as error:
             problems += error.problems
+            origin = origin or str(file)
     if problems:
-        raise ConfigError(*problems)
+        raise ConfigError(*problems, origin=origin)
     return documents
 
 
@@ -247,7 +249,8 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
         problems.append(f'{origin}: initialize requires auto-unseal, such as seal "static" or "transit"')
     if len({(request.block, request.name) for request in config.first_requests}) < len(config.first_requests):
         problems.append(f"{source}: two requests in initialize blocks have the same name")
-    for unknown in set(config.initialize_again) - {request.path for request in config.first_requests}:
+    unknown_requests = set(config.initialize_again) - {request.path for request in config.first_requests}
+    for unknown in unknown_requests:
         problems.append(f"-initialize-again={unknown}: the initialize blocks have no such request")
     problems += _audit_problems(config)
     if check_addresses:
@@ -255,7 +258,7 @@ def check(config: ServerConfig, *, check_addresses: bool = True) -> ServerConfig
     for listener in config.listeners:
         problems += [f"{listener.origin}: {text}" for text in listener_problems(listener)]
     if problems:
-        raise ConfigError(*problems)
+        raise ConfigError(*problems, origin="" if unknown_requests else source)
     return config
 
 

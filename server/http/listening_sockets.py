@@ -21,6 +21,10 @@ _BIND_REASONS = {
 }
 
 
+class AddressInUse(ConfigError):
+    """Another socket is bound to the address of a listener."""
+
+
 @contextlib.contextmanager
 def bind_early(addresses: Iterable[str]) -> Iterator[dict[str, socket.socket]]:
     """Listen on TCP addresses while the server's code is imported, so that early clients wait and are not refused.
@@ -48,7 +52,7 @@ def tcp_socket(config: ListenerConfig) -> socket.socket:
         return listening_socket(host, port)
     except OSError as error:
         reason = _BIND_REASONS.get(error.errno or 0) or error.strerror or str(error)
-        raise ConfigError(f"{config.origin or 'listener'}: cannot listen on {config.address}: {reason}") from None
+        raise _listen_error(config, error, f"{config.address}: {reason}") from None
 
 
 def listening_socket(host: str, port: int, *, listen: bool = True) -> socket.socket:
@@ -97,8 +101,13 @@ def unix_socket(config: ListenerConfig) -> socket.socket:
     except (OSError, KeyError) as error:
         listening.close()
         reason = error.strerror if isinstance(error, OSError) and error.strerror else str(error)
-        raise ConfigError(f"{config.origin or 'listener'}: cannot listen on {path}: {reason}") from None
+        raise _listen_error(config, error, f"{path}: {reason}") from None
     return listening
+
+
+def _listen_error(config: ListenerConfig, cause: Exception, details: str) -> ConfigError:
+    error_class = AddressInUse if isinstance(cause, OSError) and cause.errno == errno.EADDRINUSE else ConfigError
+    return error_class(f"{config.origin or 'listener'}: cannot listen on {details}", origin=config.origin)
 
 
 def _remove_stale(path: Path) -> None:

@@ -178,7 +178,7 @@ def sent_certificates(tls: ssl.SSLObject) -> tuple[bytes, ...]:
 
 def _config_error(listener: ListenerConfig, message: str) -> ConfigError:
     """Build a ConfigError whose message starts with the listener's location in the configuration."""
-    return ConfigError(f"{listener.origin}: {message}" if listener.origin else message)
+    return ConfigError(f"{listener.origin}: {message}" if listener.origin else message, origin=listener.origin)
 
 
 def _readable_path(listener: ListenerConfig, name: str) -> str:

@@ -32,7 +32,7 @@ def denial_hint(routing: Routing, token: TokenEntry, acl: ACL, op: str, path: st
         return ""
     capabilities = _CAPABILITIES.get(op, f'"{op}"')
     if decision.path:
-        if decision.reason.startswith("the rule does not grant"):
+        if decision.lacks_capability:
             return f'Your rule for "{decision.path}" does not grant {capabilities.replace(", ", " or ")}.'
         return f'Your rule for "{decision.path}" does not allow this: {decision.reason}.'
     kv1_rule = acl.allow(op, _KV2_PATH_SEGMENT.sub("", path, count=1)).path  # a common mistake: a KV v1 rule

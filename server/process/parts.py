@@ -154,4 +154,4 @@ def _as_config_error(origin: str) -> Iterator[None]:
     try:
         yield
     except CaveauError as error:
-        raise ConfigError(f"{origin}: {error}" if origin else str(error)) from error
+        raise ConfigError(f"{origin}: {error}" if origin else str(error), origin=origin) from error

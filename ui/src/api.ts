@@ -176,6 +176,12 @@ const removePendingApproval = ({ accessor }: PendingApproval): void => {
   session.pendingApprovals = JSON.stringify(pendingApprovals().filter((approval) => approval.accessor !== accessor));
 };
 
+/** Check whether a request still lacks approvals. Unwrapping also returns 403 if an approved request is denied. */
+async function awaitsApproval({ accessor }: PendingApproval, options?: RequestOptions): Promise<boolean> {
+  const response = await nullOnClientError(send("POST", "sys/control-group/request", { accessor }, options));
+  return response !== null && ((await response.json()) as { data: Data | null }).data?.approved === false;
+}
+
 /**
  * Unwrap the response to an approved request. Returns null if there is no pending approval or it has expired, in which
  * case the caller sends the request. Throws ApprovalRequiredError while approval is outstanding.
@@ -190,7 +196,7 @@ async function unwrapIfApproved(
     removePendingApproval(approval);
     return response;
   } catch (error) {
-    if (hasStatus(error, 403) && /further approval/.test((error as Error).message))
+    if (hasStatus(error, 403) && (await awaitsApproval(approval, options)))
       throw new ApprovalRequiredError(approval.accessor);
     if (!hasStatus(error, 400)) throw error;
     removePendingApproval(approval); // the wrapping token expired before approval

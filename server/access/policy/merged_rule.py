@@ -28,7 +28,8 @@ class Decision:
     for the client. ``pagination_limit`` (0: none) is the default ``limit`` of a list request. ``filter_path`` is for
     ``ACL.visible_keys``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
     ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
-    ``templated`` is whether only rules with an identity template allow the operation.
+    ``templated`` is whether only rules with an identity template allow the operation. ``lacks_capability`` is whether
+    the rule does not grant the operation at all, as opposed to restricting it.
     """
 
     allowed: bool
@@ -43,6 +44,7 @@ class Decision:
     control: Control | None = None
     filter_before_paging: bool = False
     templated: bool = False
+    lacks_capability: bool = False
 
 
 class MergedRule:
@@ -89,6 +91,7 @@ class MergedRule:
             policies=tuple(name for name, capabilities in sources.items() if decisive in capabilities)
             or tuple(sources),
             reason="" if allowed else f"the rule does not grant {operation}",
+            lacks_capability=not allowed,
             pagination_limit=rule.pagination_limit if is_listing else 0,
             filter_path=rule.filter_path if is_listing else "",
             control=_control(rule, operation) if allowed else None,

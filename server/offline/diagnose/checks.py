@@ -28,6 +28,7 @@ from ...config import (
 )
 from ...config.ineffective import unauthenticated_access_warning
 from ...http.listeners import Listener
+from ...http.listening_sockets import AddressInUse
 from ...maintenance.apply.entry import ConfigFilesError
 from ...maintenance.apply.permissions import check_files
 from ...maintenance.apply.tree import EXTERNAL_LINK_MESSAGE
@@ -232,7 +233,7 @@ def _check_bindable(result: Check, name: str, listener: ListenerConfig) -> None:
     try:
         probe.bind()
     except ConfigError as error:
-        advice = "If the server is already running, use -skip=listener." if "already in use" in str(error) else ""
+        advice = "If the server is already running, use -skip=listener." if isinstance(error, AddressInUse) else ""
         result.add(name, ERROR, str(error), advice)
     else:
         result.add(name, message=f"{listener.type} {listener.address} is available.")

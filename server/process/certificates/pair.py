@@ -164,7 +164,8 @@ def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
             prefix = f"{listener.origin}: " if listener.origin else ""
             raise ConfigError(
                 f"{prefix}{listener.tls_cert_file} cannot be written: {error.strerror}; set "
-                "tls_acme_cache_path to a directory for the certificate and its key"
+                "tls_acme_cache_path to a directory for the certificate and its key",
+                origin=listener.origin,
             ) from None
     return pair
 

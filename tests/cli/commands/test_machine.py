@@ -234,3 +234,18 @@ def test_manifests_have_the_ca_from_the_directory_of_a_tls_secret(caveau, site, 
     manifests = caveau("machine", "add", "pod", "-service-account=shop/pod", "-read=secret/apps/immich").out
     caveau("machine", "remove", "pod")
     assert f"caBundle: {base64.b64encode(ca).decode()}" in manifests
+
+
+def test_a_server_without_machines_gets_no_auth_method(caveau):
+    with serving(StubResponse(404, {"errors": ["unsupported path"]})) as stub:
+        result = caveau("machine", "add", f"-address={stub.address}", "nas")
+    assert "unsupported path" in result.err
+    assert "identity/machine" in str(stub.requests)
+    assert "sys/auth" not in str(stub.requests)
+
+
+def test_the_error_page_of_a_proxy_does_not_pass_for_a_used_code(caveau):
+    with serving(StubResponse(400, "No client certificate")) as stub:
+        result = caveau("machine", "join", stdin=encode_join_code("nas", stub.address, "", ServerCa(), "t"))
+    assert "No client certificate" in result.err
+    assert "already used" not in result.err

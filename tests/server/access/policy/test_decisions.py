@@ -57,7 +57,9 @@ def test_all_fields_of_a_decision():
     assert compiled.allow("list", "a") == Decision(True, policies=("p1",), **listing)
     assert compiled.allow("scan", "a", data={"limit": 9}) == Decision(True, policies=("p0",), **listing)
     reason = "the rule does not grant update"
-    assert compiled.allow("update", "a") == Decision(False, policies=("p0", "p1"), reason=reason, **common)
+    assert compiled.allow("update", "a") == Decision(
+        False, policies=("p0", "p1"), reason=reason, lacks_capability=True, **common
+    )
     assert acl(rule("a", "read"), rule("a", "deny")).allow("read", "a").policies == ("p1",)
     assert compiled.sources("a*") == {"p0": ["read", "scan"], "p1": ["list", "sudo"]}
     assert compiled.sources("a") == {}

@@ -109,7 +109,7 @@ export async function createCiRole(
     ...(binding.issuerCa ? { oidc_discovery_ca_pem: binding.issuerCa } : {}),
   };
   await post(`auth/${mount}/config`, config).catch((error: Error) => {
-    if (!hasStatus(error, 400) || !/certificate/i.test(error.message)) throw error;
+    if (!hasStatus(error, 400)) throw error;
     throw new Error(`${errorText(error)}\nCheck the issuer and its certificate authority under More settings.`);
   });
   await createEntity(changes, mount, grants, mount, binding.repository);
