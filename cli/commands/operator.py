@@ -156,11 +156,6 @@ OPERATOR = Group(
             ".commands.operator_diagnose:VALIDATE",
             in_client_file=False,
         ),
-        Lazy(
-            "verify",
-            "Check the storage or a snapshot for damage",
-            ".commands.operator_verify:VERIFY",
-            in_client_file=False,
-        ),
+        Lazy("verify", "Check the storage or a snapshot for damage", ".commands.operator_verify:VERIFY"),
     ),
 )

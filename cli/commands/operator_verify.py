@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from .. import terminal
 from ..client import APIError, ClientError
-from ..command import Arity, Command
+from ..command import IS_CLIENT_FILE, Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
@@ -83,6 +83,8 @@ def verify(run: Invocation) -> int:
         raise CommandError("-repair needs a running server. For a stopped one, run `caveau operator repair`.", 1)
     if not run.args and (flags.get_strings("config") or flags.get_string("keys-file")):
         raise CommandError("-config and -keys-file require the path of a data directory or a snapshot", 1)
+    if IS_CLIENT_FILE and (run.args or flags.get_string("snapshot")):
+        raise CommandError("Reading a snapshot or a data directory needs a full installation of Caveau.", 1)
     try:
         report, advice = _verify_path(run, Path(run.args[0])) if run.args else (_verify_server(run), _SERVER_ADVICE)
     except CommandError as error:

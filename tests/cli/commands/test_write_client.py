@@ -31,6 +31,8 @@ LIBRARY_USERS = {
     "segno": "cli.terminal",
     "yaml": "agent.template.yaml_loader cli.main cli.yaml_text framework.formats.yamltext",
 }
+# The client file rejects the arguments that lead to these functions.
+UNREACHABLE = {("caveau.cli.commands.operator_verify", name) for name in ("_read_entries", "_verify_path")}
 
 
 @pytest.fixture(scope="module")
@@ -105,7 +107,7 @@ def test_the_file_has_all_that_its_commands_import(client_file):
     pending, missing = list(seen), set()
     while pending:
         importer, name = pending.pop()
-        for reference in set(references(importer, name)) - seen:
+        for reference in set(references(importer, name)) - seen - UNREACHABLE:
             library = reference[0].split(".")[0]
             is_optional = importer.removeprefix("caveau.") in LIBRARY_USERS.get(library, "").split()
             if reference[0] in included:
@@ -151,3 +153,12 @@ def test_a_running_client_survives_the_overwriting_of_its_file(client_file, tmp_
         flags = f"-address={server.address}", "-secret=kv/app", f"-env-file={tmp_path}/.env"
         result = run(file, "run", *flags, "printenv", "PW")
     assert (result.stdout, file.read_text()) == ("value\n", "upgraded\n"), result.stderr
+
+
+def test_a_server_is_verified_but_local_files_need_a_full_installation(client_file):
+    status = {"running": False, "last_error": "", "problems": [], "entries_checked": 7}
+    with serving(StubResponse(200, {"data": status})) as server:
+        verify = functools.partial(run, client_file, "operator", "verify", f"-address={server.address}")
+        assert "7 entries were checked" in verify().stdout
+        for arguments in (["saved.snap"], ["-repair", "-snapshot=saved.snap"]):
+            assert "needs a full installation" in verify(*arguments).stderr
