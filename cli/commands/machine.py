@@ -40,7 +40,7 @@ def add(run: Invocation) -> int:
             if e.status != 404 or not _supports_machines(run):
                 raise
             # A new mount serves requests only after its commit, so the server cannot do this in the same request.
-            run.client.write(f"sys/auth/{body['mount'] or 'approle'}", {"type": "approle"})
+            run.client.write(f"sys/auth/{body.get('mount', 'approle')}", {"type": "approle"})
             response = run.client.write(_PATH, body)
     code = extract_data(run, response)
     if not any(access.values()):
@@ -139,7 +139,7 @@ def _machine_path(run: Invocation) -> str:
 
 
 def _mount_field(run: Invocation) -> dict[str, Any]:
-    return {"mount": run.flags.get_string("mount")}
+    return {"mount": mount} if (mount := run.flags.get_string("mount")) else {}
 
 
 def _code_fields(run: Invocation) -> dict[str, Any]:

@@ -249,3 +249,17 @@ def test_the_error_page_of_a_proxy_does_not_pass_for_a_used_code(caveau):
         result = caveau("machine", "join", stdin=encode_join_code("nas", stub.address, "", ServerCa(), "t"))
     assert "No client certificate" in result.err
     assert "already used" not in result.err
+
+
+def test_a_policy_may_allow_only_the_default_mount(caveau, add, monkeypatch):
+    add("limited")
+    policy = """
+    path "auth/approle/*" { capabilities = ["read", "update"] }
+    path "identity/machine/*" {
+      capabilities       = ["update"]
+      allowed_parameters = { mount = ["approle"], "*" = [] }
+    }"""
+    assert caveau("policy", "write", "codes", "-", stdin=policy).code == 0
+    monkeypatch.setenv("VAULT_TOKEN", caveau("token", "create", "-policy=codes", "-field=token").out)
+    assert caveau("machine", "new-code", "limited").code == 0
+    assert "permission denied" in caveau("machine", "new-code", "limited", "-mount=other").err
