@@ -112,7 +112,9 @@ class Runner:
     def _requests_stop(self, number: int, is_from_terminal: bool) -> bool:
         if number in (signal.SIGINT, signal.SIGQUIT) and self._supervisor.is_running:
             # The command decides what Ctrl-C means. psql, for example, only cancels its query.
-            return number == signal.SIGINT and self._program.is_service and not is_from_terminal
+            # But as a script's background job, it ignores SIGINT, so "kill -INT" would have no effect.
+            is_ignored = number in self._supervisor.inherited_signals.ignored
+            return number == signal.SIGINT and (self._program.is_service or is_ignored) and not is_from_terminal
         return number in (signal.SIGTERM, signal.SIGINT, signal.SIGQUIT)
 
     def _update(self, event: Secrets | Failure | None) -> None:

@@ -67,6 +67,14 @@ def test_each_signal_arrives_once_and_an_interrupted_job_fails(start, terminal, 
     assert (process.stdout.read(), process.wait()) == ("", 143)
 
 
+def test_a_script_stops_its_background_job_with_sigint(start):
+    process = start("run", sys.executable, "-c", REPORTS_SIGNALS, prefix=["env", "--ignore-signal=INT"])
+    assert process.stdout.readline() == "started\n"
+    process.send_signal(signal.SIGINT)
+    assert process.stdout.readline() == ""
+    assert process.wait() == 143
+
+
 def test_a_shell_reads_the_terminal_and_dies_from_ctrl_c(start, terminal, tmp_path):
     keyboard, options = terminal
     process = start("run", "-env-file=.env", "/bin/sh", "-c", "exec cat", **options)
