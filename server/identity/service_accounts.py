@@ -42,7 +42,8 @@ def account_of(role: Mapping[str, Any]) -> str:
     account = "/".join([*(role["bound_service_account_namespaces"] or ()), *role["bound_service_account_names"]])
     is_machine = (role["alias_name_source"], role.get("audience")) == ("serviceaccount_name", _AUDIENCE)
     is_single = _ACCOUNT_PATTERN.fullmatch(account) and not role["bound_service_account_namespace_selector"]
-    return account if is_machine and is_single else ""
+    # A machine's entity has its policies. A handwritten role may match otherwise, and "machine remove" would delete it.
+    return account if is_machine and is_single and not role["token_policies"] else ""
 
 
 def connection(address: str, ca_pem: str, namespace: str) -> dict[str, str]:

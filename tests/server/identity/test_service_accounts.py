@@ -89,6 +89,7 @@ async def test_no_other_account_is_taken_over(server):
     "role",
     [
         {"audience": "other"},
+        {"token_policies": "web"},
         {"bound_service_account_names": "web,api"},
         {"bound_service_account_namespace_selector": '{"matchLabels": {"team": "shop"}}'},
     ],
