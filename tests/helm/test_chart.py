@@ -456,3 +456,10 @@ def test_notification_urls_come_from_a_secret():
     variables = {item["name"]: item.get("valueFrom", {}).get("secretKeyRef") for item in container["env"]}
     assert variables["CAVEAU_NOTIFY_URLS"] == {"name": "alerts", "key": "urls", "optional": True}
     assert variables["CAVEAU_HEARTBEAT_URL"] == {"name": "alerts", "key": "heartbeat_url", "optional": True}
+
+
+def test_common_labels_give_the_hook_no_sidecar():
+    objects = render({"global": {"commonLabels": {"sidecar.istio.io/inject": "true", "team": "shop"}}})
+    (job,) = [manifest for manifest in objects.values() if manifest["kind"] == "Job"]
+    labels = job["spec"]["template"]["metadata"]["labels"]
+    assert (labels["sidecar.istio.io/inject"], labels["team"]) == ("false", "shop")

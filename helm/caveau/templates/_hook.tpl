@@ -46,11 +46,8 @@ image. That is safe only if Helm sees the cluster, where even an empty list has 
 metadata:
   # The Services must not select this pod, and a sidecar would keep it from finishing.
   labels:
-    app.kubernetes.io/name: {{ include "caveau.named" (list . "-hook") }}
-    sidecar.istio.io/inject: "false"
-    {{- with .Values.global.commonLabels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- $labels := dict "app.kubernetes.io/name" (include "caveau.named" (list . "-hook")) "sidecar.istio.io/inject" "false" }}
+    {{- merge $labels (default dict .Values.global.commonLabels) | toYaml | nindent 4 }}
   annotations:
     linkerd.io/inject: disabled
 spec:
