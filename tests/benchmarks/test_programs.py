@@ -25,7 +25,7 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 @pytest.mark.parametrize(
     "program",
     ["beside", "bodies", "clusters", "compare", "databases", "large_secrets", "logins", "memory", "pki",
-     "revocation", "startup", "sync", "transit"],
+     "revocation", "soak", "startup", "sync", "transit"],
 )  # fmt: skip
 def test_quick_run_succeeds(program: str) -> None:
     require("wrk", "postgres")
