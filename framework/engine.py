@@ -35,7 +35,6 @@ from .storage import ReadView, View
 
 T = TypeVar("T")
 
-_MATCH_CACHE_SIZE, _MAX_CACHED_PATH_LENGTH = 2048, 256
 """How many matches each engine caches, and the longest path that is cached, in characters. A match takes 400 bytes.
 Without the cache, a request takes 3 us longer."""
 
@@ -208,7 +207,6 @@ class Engine:
     does.
     """
     _index: ClassVar[dict[tuple[str, str], list[Route]]] = {}  # by operation and literal first segment
-    _matches: ClassVar[dict[tuple[str, str], tuple[Route, dict[str, str]]]] = {}  # a cache of recent matches
 
     def __init__(self, context: Context) -> None:
         self.context = context
@@ -342,7 +340,6 @@ class Engine:
         routes.sort(key=lambda r: r.specificity)
         cls.routes = tuple(routes)
         cls.path_fields = frozenset(spec.key for route in routes if (spec := route.path_field))
-        cls._matches = {}
         cls._index = _index_routes(routes)
 
     @classmethod
@@ -356,18 +353,10 @@ class Engine:
 
         Raises UnsupportedPath, or UnsupportedOperation if the path exists only for other operations.
         """
-        cached = cls._matches.get((op, path))
-        if cached is not None:
-            return cached
         first = path.partition("/")[0]
         for route in cls._candidates(op, first):
             if regex_match := route.regex.fullmatch(path):
-                match = route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
-                if len(cls._matches) >= _MATCH_CACHE_SIZE:
-                    cls._matches.clear()
-                if len(path) <= _MAX_CACHED_PATH_LENGTH:
-                    cls._matches[op, path] = match
-                return match
+                return route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
         allowed = [o for o in METHODS if any(route.regex.fullmatch(path) for route in cls._candidates(o, first))]
         raise UnsupportedOperation(allowed=allowed) if allowed else UnsupportedPath
 

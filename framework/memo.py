@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Generic, TypeVar
 
 from .deprecated import old_members
+from .recent_cache import LONG_IDLE_SECONDS, RecentCache
 
 T = TypeVar("T")
 
@@ -18,17 +19,18 @@ T = TypeVar("T")
 class Memo(Generic[T]):
     """``decode(key, raw)`` with a cache of ``limit`` entries. Decoded values are shared, so do not change them."""
 
-    def __init__(self, decode: Callable[[str, bytes], T], limit: int = 10_000) -> None:
+    def __init__(
+        self, decode: Callable[[str, bytes], T], limit: int = 10_000, *, idle_seconds: float = LONG_IDLE_SECONDS
+    ) -> None:
         self._decode = decode
-        self._limit = limit
-        self._cache: dict[str, tuple[bytes, T]] = {}
+        self._cache: RecentCache[str, tuple[bytes, T]] = RecentCache(max(limit, 1), idle_seconds)
 
     def __call__(self, key: str, raw: bytes) -> T:
         cached = self._cache.get(key)
         if cached is not None and cached[0] is raw:
             return cached[1]
         value = cached[1] if cached is not None and cached[0] == raw else self._decode(key, raw)
-        self._store(key, raw, value)  # share the store cache's object, so the bytes are in memory only once
+        self._cache.put(key, (raw, value))  # share the store cache's object, so the bytes are in memory only once
         return value
 
     def is_cached(self, key: str, raw: bytes) -> bool:
@@ -39,12 +41,4 @@ class Memo(Generic[T]):
     def prime(self, key: str, raw: bytes, value: T) -> None:
         """Add a decoded value that the caller has just encoded as ``raw``. It need not be stored yet, because the
         stored bytes are compared before the value is used."""
-        self._store(key, bytes(memoryview(raw)), value)  # an encoder's buffer may be many times as long (orjson)
-
-    def _store(self, key: str, raw: bytes, value: T) -> None:
-        """Cache ``value`` with the bytes that it was decoded from. If the cache is full and ``key`` is new, clear it
-        first.
-        """
-        if len(self._cache) >= self._limit and key not in self._cache:
-            self._cache.clear()
-        self._cache[key] = raw, value
+        self._cache.put(key, (bytes(memoryview(raw)), value))  # orjson's buffer may be many times as long

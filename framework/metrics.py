@@ -13,7 +13,6 @@ Use all of this only from the thread of the event loop.
 from __future__ import annotations
 
 import math
-from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 from weakref import WeakValueDictionary
@@ -114,7 +113,7 @@ class Timing:
         self.observe: Callable[[float], None] = self._buffer.append
         """Record a value (a duration in seconds). This is called several times for every request, so it only stores the
         value."""
-        self._recent: deque[float] = deque(maxlen=_MAX_SAMPLES)
+        self._recent: list[float] = []  # an empty deque would double the size of an idle series
         self._low, self._high = math.inf, -math.inf
         self._start = (0, 0.0)  # count and total when the interval began
 
@@ -127,7 +126,7 @@ class Timing:
         self.count += observed.count
         self.total += observed.total
         self._low, self._high = min(self._low, observed.low), max(self._high, observed.high)
-        self._recent.extend(observed.recent)
+        self._recent = [*self._recent, *observed.recent][-_MAX_SAMPLES:]
 
     def flush(self) -> None:
         """Process the recorded values. Afterwards ``count`` and ``total`` are up to date."""
@@ -136,7 +135,7 @@ class Timing:
         self.count += len(buffer)
         self.total += sum(buffer)
         self._low, self._high = min(self._low, min(buffer)), max(self._high, max(buffer))
-        self._recent.extend(buffer)
+        self._recent = (self._recent + buffer)[-_MAX_SAMPLES:]
         buffer.clear()
 
     @property

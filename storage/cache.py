@@ -6,6 +6,8 @@ from collections import OrderedDict
 from sys import getsizeof
 from typing import Any, Final
 
+from ..framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
+
 MISSING: Final[Any] = object()
 """The result of ``Cache.get`` for an unknown key. None means that the key is known not to exist."""
 
@@ -28,27 +30,36 @@ class Cache:
 
     It uses second chance instead of LRU: a hit only sets a flag (95 ns), while LRU moves an item in a list (140 ns). In
     addition, keys that were read only once do not displace keys that are read repeatedly.
+
+    Values are bounded by the stored data, but any request can name a key that does not exist. Such keys are kept
+    separately, and only while they are used.
     """
 
-    __slots__ = ("_capacity", "_entries", "hits", "misses", "size", "writes")
+    __slots__ = ("_absent", "_capacity", "_entries", "hits", "misses", "size", "writes")
 
     def __init__(self, capacity: int) -> None:
-        """Create a cache of ``capacity`` bytes, including keys and overhead. With 0, nothing is cached."""
+        """Create a cache of ``capacity`` bytes, and a sixteenth more for absent keys. With 0, nothing is cached."""
         self._capacity = capacity
         self._entries: OrderedDict[str, Cell] = OrderedDict()
+        self._absent: RecentCache[str, bool] = RecentCache(
+            capacity >> 4, SHORT_IDLE_SECONDS, lambda key, _: _ENTRY_OVERHEAD_BYTES + len(key)
+        )
         self.size = 0
         self.hits = self.misses = self.writes = 0
 
     def __contains__(self, key: str) -> bool:
-        return key in self._entries
+        return key in self._entries or bool(self._absent.get(key))
 
     def __len__(self) -> int:
-        return len(self._entries)
+        return len(self._entries) + len(self._absent)
 
     def get(self, key: str) -> Any:
         """Return the cached value, None if the key is known not to exist, or MISSING if it is not cached."""
         entry = self._entries.get(key)
         if entry is None:
+            if self._absent.get(key):
+                self.hits += 1
+                return None
             self.misses += 1
             return MISSING
         self.hits += 1
@@ -60,10 +71,20 @@ class Cache:
 
         Setting the cell's second item protects the value from the next eviction.
         """
+        if self._absent.get(key):
+            self._add_cell(key, None)
         return self._entries.get(key) or [MISSING, False, 0]
 
     def put(self, key: str, value: bytes | None) -> None:
         """Cache ``value``, unless it would take more than an eighth of the cache."""
+        if value is None:
+            self.discard(key)
+            self._absent.put(key, True)
+            self.writes += 1
+        else:
+            self._add_cell(key, value)
+
+    def _add_cell(self, key: str, value: bytes | None) -> None:
         recently_read = self.discard(key)
         cost = _ENTRY_OVERHEAD_BYTES + getsizeof(key) + (0 if value is None else len(value))
         if cost > self._capacity >> 3:
@@ -78,6 +99,8 @@ class Cache:
         """Replace the value of ``key`` if it is cached."""
         entry = self._entries.get(key)
         if entry is None:
+            if self._absent.discard(key):
+                self._add_cell(key, value)
             return
         grown = len(value) - len(entry[0] or b"")
         entry[0] = value
@@ -106,6 +129,7 @@ class Cache:
         """Drop ``key``, and return whether it had been read since it was cached or last got a second chance."""
         entry = self._entries.pop(key, None)
         if entry is None:
+            self._absent.discard(key)
             return False
         self.size -= entry[2]
         entry[0] = MISSING
@@ -116,6 +140,7 @@ class Cache:
         for entry in self._entries.values():
             entry[0] = MISSING
         self._entries.clear()
+        self._absent.clear()
         self.size = 0
 
 

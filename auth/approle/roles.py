@@ -99,7 +99,6 @@ class Roles(Engine):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._salt = b""
-        self._names_by_role_id: dict[str, str] = {}  # cache: role names by role id
 
     async def setup(self, storage: View) -> None:
         """Load the mount's salt from storage, generating and storing a random one on first use."""
@@ -122,20 +121,11 @@ class Roles(Engine):
         """Return the role with this role ID, or None. A trailing newline is tolerated, since clients read IDs from
         files.
         """
-        cached_name = self._names_by_role_id.get(role_id)
-        if cached_name is not None:
-            role = await self.get_role(storage, cached_name)
-            if role is not None and role.role_id == role_id:
-                return role
         name = await storage.get(f"role-id/{self.hash(role_id)}")
         role = None if name is None else await self.get_role(storage, name.decode())
         if role is not None and role.role_id != role_id:  # the index entry of a damaged role that was replaced
             role = None
-        if role is not None:
-            if len(self._names_by_role_id) >= _ROLE_CACHE_SIZE:
-                self._names_by_role_id.clear()
-            self._names_by_role_id[role_id] = role.name
-        elif role_id != role_id.strip():
+        if role is None and role_id != role_id.strip():
             return await self.get_role_by_id(storage, role_id.strip())
         return role
 

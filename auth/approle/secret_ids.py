@@ -20,6 +20,7 @@ from ...framework.clock import is_from_future, rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
+from ...framework.recent_cache import SHORT_IDLE_SECONDS
 from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored
@@ -98,7 +99,7 @@ def _decode(key: str, raw: bytes) -> SecretId:
 class SecretIds(Roles):
     """Secret ID endpoints, lookup and deletion."""
 
-    _secret_id_cache = Memo(_decode)
+    _secret_id_cache = Memo(_decode, idle_seconds=SHORT_IDLE_SECONDS)
 
     @list_("role/{role_name}/secret-id")
     async def list_secret_ids(self, req: Request, p: RolePage) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from typing import Any
 from ...clouds.aws.arn import Principal
 from ...framework import Auth, Context, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
+from ...framework.recent_cache import LONG_IDLE_SECONDS, RecentCache
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields
 from ..metadata import select_metadata
@@ -22,7 +23,7 @@ class IamLogins(Instances):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._arns: dict[str, str] = {}  # Cache of the full ARNs of IAM roles, by unique ID.
+        self._arns: RecentCache[str, str] = RecentCache(_ARN_CACHE_SIZE, LONG_IDLE_SECONDS)  # IAM roles by unique ID
 
     async def identify_principal(self, storage: ReadView, method: str, url: str, body: str, headers: Any) -> Principal:
         """Call STS to identify the signer of the request with these parts. Raises InvalidRequest on failure."""
@@ -94,14 +95,12 @@ class IamLogins(Instances):
             return arn_matches(principal.arn, prefixes)
         if arn_matches(principal.canonical.removesuffix(principal.name), prefixes):
             return True
-        if principal.id not in self._arns:
+        if (full_arn := self._arns.get(principal.id)) is None:
             resolved = await self.describe_principal(storage, principal)
             if resolved.id != principal.id:  # The IAM role was recreated with the same name.
                 return False
-            if len(self._arns) >= _ARN_CACHE_SIZE:
-                self._arns.clear()
-            self._arns[principal.id] = resolved.arn
-        return arn_matches(self._arns[principal.id], prefixes)
+            self._arns.put(principal.id, full_arn := resolved.arn)
+        return arn_matches(full_arn, prefixes)
 
     async def _check_inferred_instance(self, storage: ReadView, name: str, role: Role, principal: Principal) -> None:
         """Raise InvalidRequest unless the principal's session name is the ID of an EC2 instance that the role

@@ -11,6 +11,7 @@ import re
 from math import inf
 
 from ...framework.formats.jsonpieces import loads_stored
+from ...framework.recent_cache import LONG_IDLE_SECONDS, RecentCache
 
 _USER = r"(?:user|login|e-?mail)(?:[ _-]?(?:name|address))?"
 _ADDRESS = r"ur[il]|web ?site|host(?:[ _-]?name)?|address"
@@ -25,7 +26,7 @@ class SearchTextCache:
     """Caches the searchable text of a mount's secrets, by secret name."""
 
     def __init__(self) -> None:
-        self._entries: dict[str, tuple[int, float, str]] = {}
+        self._entries: RecentCache[str, tuple[int, float, str]] = RecentCache(_CACHE_SIZE, LONG_IDLE_SECONDS)
 
     def get(self, name: str, state: bytes, now: float) -> str | None:
         """Return the cached text of a secret, None if it was not cached for this ``state``, or "" if it has expired.
@@ -48,9 +49,7 @@ class SearchTextCache:
             else [f"{key}={text}" for key, value in values.items() if (text := _searchable_value(key, value))]
         )
         text = "\n".join(lines[:_MAX_VALUES])
-        if len(self._entries) >= _CACHE_SIZE:
-            self._entries.clear()
-        self._entries[name] = hash(state), expires_at, text
+        self._entries.put(name, (hash(state), expires_at, text))
         return text
 
 

@@ -24,7 +24,6 @@ from typing import Annotated
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.engine import Context
 from ...framework.errors import DamagedEntry
-from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
 from ...framework.storage import ReadView, View
@@ -45,7 +44,6 @@ from .search_cache import SearchTextCache
 
 CONFIG = "config"
 _DEFAULT_CONFIG = Config()
-_CACHE_SIZE = 1024  # Decoded metadata records. Decoding takes 1.5 us, and an entry takes up to 4 KB.
 
 
 class SecretPath(Params):
@@ -73,7 +71,6 @@ class SecretStore(KvBackend):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._metadata_cache = Memo(lambda _, raw: Secret.decode(raw), _CACHE_SIZE)
         self._search_cache = SearchTextCache()
         self._upgrade_time = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
@@ -103,7 +100,7 @@ class SecretStore(KvBackend):
                     created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=versions
                 )
             raw = await storage.get(metadata_key(path))  # it may have been moved between the two reads
-        return None if raw is None else self._metadata_cache(path, raw)
+        return None if raw is None else Secret.decode(raw)
 
     async def load_for_update(self, storage: View, path: str) -> Secret | None:
         """Return the metadata of a secret that is about to change, first converting a version 1 secret to version 2."""
@@ -115,10 +112,8 @@ class SecretStore(KvBackend):
         return secret
 
     def save_secret(self, storage: View, path: str, secret: Secret) -> None:
-        """Store the metadata of a secret, and update the cache of decoded records."""
-        raw = secret.encode()
-        storage.put(metadata_key(path), raw)
-        self._metadata_cache.prime(path, raw, secret)  # so that the next write need not decode it
+        """Store the metadata of a secret."""
+        storage.put(metadata_key(path), secret.encode())
 
     async def load_data(self, storage: ReadView, path: str, number: int) -> bytes | None:
         """Return the data of a version as JSON text, or None if there is none."""

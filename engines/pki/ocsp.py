@@ -16,6 +16,7 @@ from cryptography.x509 import DuplicateExtension, ExtensionNotFound, OCSPNonce, 
 from ...framework.engine import Context
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
+from ...framework.recent_cache import RecentCache
 from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
@@ -56,7 +57,7 @@ class _CachedResponse:
 class OcspRoutes(CrlStore):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._response_cache: dict[bytes, _CachedResponse] = {}
+        self._response_cache: RecentCache[bytes, _CachedResponse] = RecentCache(_CACHE_SIZE, _CACHE_TTL_SECONDS)
 
     @update("ocsp", auth=False, writes=False)
     async def ask(self, req: Request, p: NoParams) -> Response:
@@ -125,11 +126,8 @@ class OcspRoutes(CrlStore):
         key = await self.private_key(authorities.keys[signer.key_id])
         signed = await _sign_response(builder, key, signer.revocation_signature_algorithm)
         if nonce is None and ttl:
-            if len(self._response_cache) >= _CACHE_SIZE:
-                self._response_cache.clear()
-            self._response_cache[body] = _CachedResponse(
-                signed, serial, dependencies, now + min(_CACHE_TTL_SECONDS, ttl / 2)
-            )
+            expires_at = now + min(_CACHE_TTL_SECONDS, ttl / 2)
+            self._response_cache.put(body, _CachedResponse(signed, serial, dependencies, expires_at))
         return Response(body=signed, content_type=_CONTENT_TYPE)
 
     async def _read_dependencies(self, storage: ReadView, serial: str) -> tuple[bytes | None, ...]:

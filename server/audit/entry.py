@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from ...framework import Response
@@ -26,6 +25,7 @@ from ...framework.formats.filters import apply_exclusions, compile_filter, parse
 from ...framework.formats.jsontext import dumps_lossy
 from ...framework.formats.regex import RegexError
 from ...framework.messages import WrapInfo
+from ...framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from . import jsonx
 from .hashing import Hash, Hasher, hash_values, no_hash
 from .options import Options
@@ -100,7 +100,7 @@ class Formatter:
             raise InvalidRequest(f'unknown format type "{style[:64]}"; use json or jsonx')
         self.is_xml = style.lower() == "jsonx"
         self._is_plain = self._filter is None and not self._exclusions and not prefix and not self.is_xml
-        self._frames: dict[tuple[int, int, tuple[int, str] | None, str], Frame] = {}
+        self._frames: RecentCache[tuple[object, ...], Frame] = RecentCache(_FRAME_CACHE_SIZE, SHORT_IDLE_SECONDS)
         self._response_cache = ResponseCache(self._hash)
 
     def format_entries(self, record: Record, now: bytes) -> Entries:
@@ -192,9 +192,7 @@ class Formatter:
         if frame is None:
             frame = self._build_frame(record, failed)
             if mount is not None and cacheable:
-                if len(self._frames) >= _FRAME_CACHE_SIZE:
-                    self._frames.clear()
-                self._frames[key] = frame
+                self._frames.put(key, frame)
         return frame
 
     def _build_frame(self, record: Record, failed: bool) -> Frame:
@@ -419,7 +417,6 @@ def _error_json(error: CaveauError | None) -> bytes:
     return b',"error":' + dumps_lossy(f"1 error occurred:\n\t* {text}\n\n") if text else b""
 
 
-@lru_cache(1024)
 def _client_json(address: str, peer: object) -> bytes:
     """Serialize the ``remote_address`` and ``remote_port`` fields. ``peer`` is the socket's peer, which may be a
     proxy.

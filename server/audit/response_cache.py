@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import hashlib
 import os
-from threading import Lock
 from typing import Any, Final
 
 from orjson import Fragment
 
 from ...framework.formats.jsontext import dumps_lossy
+from ...framework.recent_cache import RecentCache
 from .hashing import Hash, hash_values
 
 MAX_DATA_BYTES: Final = 128 << 10
@@ -24,9 +24,9 @@ class ResponseCache:
     def __init__(self, hash_fn: Hash) -> None:
         self._hash = hash_fn
         self._digest = hashlib.blake2b(digest_size=16, salt=os.urandom(16))
-        self._entries: dict[bytes, bytes] = {}
-        self._size_bytes = 0
-        self._lock = Lock()  # large entries are formatted in threads
+        self._entries: RecentCache[bytes, bytes] = RecentCache(
+            _CAPACITY_BYTES, cost=lambda _, hashed: len(hashed) + _ENTRY_OVERHEAD_BYTES
+        )
 
     def hashed_json(self, text: bytes, data: Any, from_client: bool) -> bytes:
         """Return the result of ``hash_values`` as JSON. ``text`` is the JSON of ``data``."""
@@ -38,16 +38,6 @@ class ResponseCache:
         hashed = self._entries.get(digest)
         if hashed is None:
             hashed = dumps_lossy(hash_values(data, self._hash, from_client=from_client, is_small=True))
-            self._store(digest, hashed)
+            if len(hashed) <= _CAPACITY_BYTES // 2:
+                self._entries.put(digest, bytes(memoryview(hashed)))  # orjson's buffer may be many times as long
         return hashed
-
-    def _store(self, digest: bytes, hashed: bytes) -> None:
-        size_bytes = len(hashed) + _ENTRY_OVERHEAD_BYTES
-        if size_bytes > _CAPACITY_BYTES // 2:
-            return
-        with self._lock:
-            if self._size_bytes + size_bytes > _CAPACITY_BYTES:
-                self._entries.clear()
-                self._size_bytes = 0
-            self._entries[digest] = hashed
-            self._size_bytes += size_bytes

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Mapping
-from dataclasses import field
 from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from multidict import CIMultiDictProxy
@@ -35,14 +34,12 @@ class Target(NamedTuple):
 class CachedHeaders:
     """A head cache entry: the headers of requests whose body has ``length`` bytes.
 
-    ``parsed`` caches the edge's parse of them. ``heads`` maps each raw request line seen with these headers to its
-    entry.
+    ``parsed`` caches the edge's parse of them.
     """
 
     fields: CIMultiDictProxy[str]
     length: int
     parsed: RequestHeaders | None = None
-    heads: dict[bytes, CachedHead] = field(default_factory=dict)
 
 
 @record_class(slots=True, eq=False)

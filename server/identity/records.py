@@ -13,6 +13,7 @@ from typing import Any, ClassVar, Self
 
 import orjson
 
+from ...framework.recent_cache import RecentCache
 from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ..access.policy.kv_grants import KvGrant
@@ -167,7 +168,9 @@ class Profile:
     inherited: tuple[Group, ...]
     policies: tuple[str, ...]
     aliases: Mapping[str, Alias]  # by mount accessor
-    compiled: dict[Any, Any] = field(default_factory=dict, init=False, compare=False, repr=False)
+    compiled: RecentCache[Any, Any] = field(
+        default_factory=lambda: RecentCache(16), init=False, compare=False, repr=False
+    )
 
     @classmethod
     def of(cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str]) -> Profile:

@@ -36,6 +36,7 @@ from typing import TYPE_CHECKING
 from ...framework.clock import Clock
 from ...framework.errors import PermissionDenied, existing
 from ...framework.messages import NOTHING
+from ...framework.recent_cache import RecentCache
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.folder import Folder
 from ...storage.restricted import unrestricted
@@ -100,7 +101,7 @@ class IdentityStore:
         self._merged = f"{prefix}merged/"
         self._clock = clock
         self._on_creation = on_creation
-        self._profiles: dict[str, CachedProfile] = {}
+        self._profiles: RecentCache[str, CachedProfile] = RecentCache(_PROFILE_CACHE_SIZE)
 
     @cached_property
     def passkeys(self) -> PasskeyStore:
@@ -149,18 +150,16 @@ class IdentityStore:
             else:
                 if not watch:
                     watch = store.watch(stored)
-                    self._profiles[entity_id] = profile, stored, watch
+                    self._profiles.put(entity_id, (profile, stored, watch))
                 if unchanged(watch):
                     return profile
         resolved, stored = await self._load_profile(view, entity_id)
         if resolved is None:
-            self._profiles.pop(entity_id, None)
+            self._profiles.discard(entity_id)
             return None
         if cached is not None and stored == cached[1]:
             resolved = cached[0]  # unchanged, but its entries had been evicted from the storage cache
-        elif cached is None and len(self._profiles) >= _PROFILE_CACHE_SIZE:
-            del self._profiles[next(iter(self._profiles))]
-        self._profiles[entity_id] = resolved, stored, [] if store is None else store.watch(stored)
+        self._profiles.put(entity_id, (resolved, stored, [] if store is None else store.watch(stored)))
         return resolved
 
     async def _load_profile(

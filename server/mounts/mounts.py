@@ -7,7 +7,6 @@ import secrets
 import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
-from functools import lru_cache
 from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
 
 import orjson
@@ -16,6 +15,7 @@ from ...framework import Engine, Field, Request, Response, View
 from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.metrics import Counter, Timing
+from ...framework.recent_cache import RecentCache
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, later_field, to_stored, tuples
 from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration, whole_seconds
@@ -219,9 +219,10 @@ class MountEntry:
         return to_stored(entry)
 
     @classmethod
-    @lru_cache(4096)  # every change of the mount table reads all entries
     def load(cls, raw: bytes) -> MountEntry:
         """Decode a stored mount entry. A type with the catalog marker is loaded without it, and sets ``registered``."""
+        if (cached := _decoded_entries.get(raw)) is not None:
+            return cached
         values: dict[str, Any] = orjson.loads(raw)
         if values["type"].startswith(_CATALOG_TYPE_MARKER):
             values |= {"type": values["type"].removeprefix(_CATALOG_TYPE_MARKER), "registered": True}
@@ -229,10 +230,15 @@ class MountEntry:
         if option := options.pop(_CASE_SENSITIVE_OPTION, None):
             is_chosen = options.pop(_NOT_CHOSEN_OPTION, None) is None
             values["config"]["case_sensitive_alias"] = option == "True" and (is_chosen or NOT_CHOSEN)
-        return from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
+        entry = from_stored(cls, {**values, "config": from_stored(MountConfig, tuples(values["config"]))})
+        _decoded_entries.put(raw, entry)
+        return entry
 
     def tuned(self, **changes: Any) -> MountEntry:
         return replace(self, config=replace(self.config, **changes))
+
+
+_decoded_entries: RecentCache[bytes, MountEntry] = RecentCache(4096)  # each change of a mount table reads all entries
 
 
 def with_alias_case(type_: str, config: Mapping[str, Any]) -> dict[str, Any]:

@@ -10,6 +10,7 @@ from ...framework.concurrency.tasks import FATAL
 from ...framework.errors import CaveauError
 from ...framework.host import memory
 from ...framework.metrics import INTERVAL
+from ...framework.recent_cache import drop_idle_entries
 
 if TYPE_CHECKING:
     from ..core import Core
@@ -39,7 +40,7 @@ class ExitOnFailure:
 
 
 async def roll_metrics_periodically(core: Core) -> None:
-    """Roll the metrics over at each interval boundary and call ``memory.tune_gc``, until cancelled."""
+    """Roll the metrics over at each interval boundary, tune garbage collection and trim the caches, until cancelled."""
     from ..telemetry.runtime import measure_gc_pauses
 
     with measure_gc_pauses(core.metrics):
@@ -47,3 +48,4 @@ async def roll_metrics_periodically(core: Core) -> None:
             await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
             core.metrics.end_interval(core.clock.time())
             memory.tune_gc(core.namespaces)
+            drop_idle_entries(core.clock.monotonic())

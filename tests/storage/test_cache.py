@@ -4,7 +4,7 @@ import random
 import tracemalloc
 
 import pytest
-from caveau.storage.cache import MISSING, Cache
+from caveau.storage.cache import MISSING, Cache, unchanged
 
 pytestmark = pytest.mark.heavy
 
@@ -96,3 +96,26 @@ def test_size_approximates_memory_use() -> None:
     finally:
         tracemalloc.stop()
     assert 0.8 < cache.size / used < 1.25
+
+
+def test_absent_keys_do_not_displace_values() -> None:
+    cache = Cache(1 << 20)
+    cache.put("a", b"value")
+    for number in range(10_000):
+        cache.put(f"missing/{number}", None)
+    assert cache.get("a") == b"value"
+    assert len(cache) < 300
+
+
+@pytest.mark.parametrize("watched", [False, True])
+@pytest.mark.parametrize(
+    "change", [Cache.clear, lambda cache: cache.discard("a"), lambda cache: cache.update_if_cached("a", b"new")]
+)
+def test_a_change_ends_a_cached_absence(change, watched) -> None:
+    cache = Cache(1 << 20)
+    cache.put("a", None)
+    watch = [(cache.cell("a"), None)] if watched else []
+    assert unchanged(watch)
+    change(cache)
+    assert cache.get("a") is not None
+    assert unchanged(watch) is not watched

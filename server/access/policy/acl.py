@@ -24,8 +24,6 @@ if TYPE_CHECKING:
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")
 _UNKNOWN: Final = Decision(allowed=False, reason="unknown operation")
-_CACHE_SIZE: Final = 2048
-_MAX_CACHED_PATH_LENGTH: Final = 256
 _CAPABILITY_ORDER: Final = ("create", "delete", "list", "read", "sudo", "update", "patch", "scan", "recover",
                         "subscribe", "deny")  # fmt: skip
 
@@ -107,8 +105,6 @@ class ACL:
         self._blocked_denials = denied
         self._blocked_rules = PathRules({blocked.path: blocked for blocked in self.blocked}) if self.blocked else None
         self._respelled = RespelledRules(self._rules)
-        self._rule_cache: dict[str, MergedRule | None] = {}
-        self._list_rule_cache: dict[str, MergedRule | None] = {}
 
     def deny_rules(self) -> PathRules[MergedRule]:
         """Index only the rules that deny, so that no other rule takes priority over them."""
@@ -147,11 +143,9 @@ class ACL:
         """Find the rule for a canonical path. A rule for any spelling of its ``names`` applies."""
         if names and not any(name.case_sensitive for name in names):
             return self._respelled.find(op, path, names)
-        memo = self._list_rule_cache if op in ("list", "scan") else self._rule_cache
-        try:
-            return memo[path]
-        except KeyError:
-            return self._find_and_cache(memo, path)
+        if op in ("list", "scan"):
+            return self._rules.find_for_list(path if path.endswith("/") else path + "/")
+        return self._rules.find(path)
 
     def _evaluate(
         self, merged: MergedRule | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None
@@ -270,20 +264,6 @@ class ACL:
     def is_uniform(self, folder: str) -> bool:
         """Return whether the same rule applies to all paths that start with ``folder``."""
         return self.is_root or next(self._rules.partially_matching_prefix(folder), None) is None
-
-    def _find_and_cache(self, memo: dict[str, MergedRule | None], path: str) -> MergedRule | None:
-        """Look up the rule for ``path``, and cache it in ``memo``, which is the cache for either lists or other
-        operations.
-        """
-        if memo is self._list_rule_cache:
-            merged = self._rules.find_for_list(path if path.endswith("/") else path + "/")
-        else:
-            merged = self._rules.find(path)
-        if len(path) <= _MAX_CACHED_PATH_LENGTH:
-            if len(memo) >= _CACHE_SIZE:
-                memo.clear()
-            memo[path] = merged
-        return merged
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:
         """Return the sorted capabilities on ``path``: ``["root"]`` for a root token, and ``["deny"]`` if there are

@@ -14,6 +14,7 @@ from functools import cached_property
 from itertools import islice, takewhile
 from typing import Any, Final, NamedTuple, Protocol
 
+from ....framework.recent_cache import RecentCache
 from ....framework.toolkit.kv_backend import KvBackend
 from ...mounts.mounts import Mount, Router
 from ...mounts.path_names import PathName
@@ -169,7 +170,7 @@ class GrantsACL(ACL):
         vars(self).update(vars(policies))  # shares the compiled rules
         self._by_mount = by_mount
         self._router = router
-        self._combined: dict[tuple[object, ...], MergedRule] = {}
+        self._combined: RecentCache[tuple[object, ...], MergedRule] = RecentCache(_CACHE_SIZE)
 
     def _target(self, path: str, *, listing: bool = False) -> _Target | None:
         """Split a path into mount, endpoint and secret name. Return None if no grant can apply to it."""
@@ -213,9 +214,7 @@ class GrantsACL(ACL):
         filtered = op == "scan" or (op == "list" and not _shows_all_keys(target))
         key = (policy, contributions, filtered)
         if (combined := self._combined.get(key)) is None:
-            if len(self._combined) >= _CACHE_SIZE:
-                self._combined.clear()
-            combined = self._combined[key] = _combine(policy, contributions, filtered=filtered)
+            self._combined.put(key, combined := _combine(policy, contributions, filtered=filtered))
         return combined
 
     def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:

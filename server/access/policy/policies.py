@@ -15,6 +15,7 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
 from ....framework.memo import Memo
 from ....framework.metrics import Timing
+from ....framework.recent_cache import IDLE_SECONDS, SHORT_IDLE_SECONDS, RecentCache
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction, Watch, unchanged
@@ -34,7 +35,7 @@ POLICY_KIND = "policy"
 """The kind of policy entries in the expiry index."""
 
 # maximum cached ACLs: for tokens without an entity, and per entity
-_MAX_CACHED_ACLS, _MAX_CACHED_ACLS_PER_ENTITY = 10_000, 16
+_MAX_CACHED_ACLS = 10_000
 _MAX_INLINE_PARSE_BYTES = 16 << 10
 """Texts longer than this are parsed in a thread. This takes about half a millisecond for each KiB."""
 _MAX_INLINE_COMPILE_RULES = 1000
@@ -72,9 +73,9 @@ class PolicyStore:
         self._clock = clock
         self._gets = gets
         self._expiry_index = expiry_index
-        self._parsed = Memo(_decode)
+        self._parsed = Memo(_decode, idle_seconds=IDLE_SECONDS)
         self._thread_lock = asyncio.Lock()  # held while a large policy is parsed or compiled
-        self._compiled: dict[tuple[str, ...], CachedAcl] = {}
+        self._compiled: RecentCache[tuple[str, ...], CachedAcl] = RecentCache(_MAX_CACHED_ACLS, SHORT_IDLE_SECONDS)
         self._builtin = {
             name: StoredPolicy(text, parse_policy(name, text))
             for name, text in (
@@ -218,7 +219,7 @@ class PolicyStore:
 
         It is cached until one of its policies changes. An ACL that depends on a profile is discarded with that profile.
         """
-        compiled: dict[tuple[str, ...], CachedAcl] = self._compiled if profile is None else profile.compiled
+        compiled: RecentCache[tuple[str, ...], CachedAcl] = self._compiled if profile is None else profile.compiled
         cached = compiled.get(token_policies)
         if cached is not None and self._is_current(cached):
             return cached[0]
@@ -252,9 +253,7 @@ class PolicyStore:
             acl = with_grants(acl, profile, self._router)
             for blocked in acl.blocked:
                 _log.warning("%s", blocked.explain(f"entity {profile.id}" if profile else ""))
-            if len(compiled) >= (_MAX_CACHED_ACLS if profile is None else _MAX_CACHED_ACLS_PER_ENTITY):
-                compiled.clear()
-        compiled[token_policies] = acl, stored, store.watch(stored)
+        compiled.put(token_policies, (acl, stored, store.watch(stored)))
         return acl
 
     def _is_current(self, cached: CachedAcl) -> bool:

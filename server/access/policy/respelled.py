@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from ....framework.recent_cache import RecentCache
 from ...mounts.path_names import PathName, respell
 from .merged_rule import MergedRule, intern_merged_rule
 from .paths import PathRules, can_match_prefix
@@ -21,7 +22,7 @@ class RespelledRules:
 
     def __init__(self, rules: PathRules[MergedRule]) -> None:
         self._rules = rules
-        self._cache: dict[tuple[object, ...], PathRules[MergedRule]] = {}
+        self._cache: RecentCache[tuple[object, ...], PathRules[MergedRule]] = RecentCache(_CACHE_SIZE)
 
     def find(self, op: str, path: str, names: Sequence[PathName]) -> MergedRule | None:
         """Return the rule that decides about ``op`` on ``path``, which has at least one of ``names``."""
@@ -30,9 +31,7 @@ class RespelledRules:
         key = (op, directory, *(name if name.following else name._replace(segments=0) for name in names))
         rules = self._cache.get(key)
         if rules is None:
-            if len(self._cache) >= _CACHE_SIZE:
-                self._cache.clear()
-            rules = self._cache[key] = self._index(op, path, names, directory)
+            self._cache.put(key, rules := self._index(op, path, names, directory))
         canonical = respell(path, path, names, is_prefix=False)
         if op in ("list", "scan"):
             return rules.find_for_list(canonical.removesuffix("/") + "/")

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Protocol
 
+from ....framework.recent_cache import RecentCache
+
 if TYPE_CHECKING:
     from ....framework.storage import ReadView, View
     from ...mounts.mounts import MountEntry
@@ -35,7 +37,7 @@ class Subject(Named, Protocol):
     @property
     def policies(self) -> tuple[str, ...]: ...
     @property
-    def compiled(self) -> dict[Any, Any]:
+    def compiled(self) -> RecentCache[Any, Any]:
         """A cache that is discarded when the entity or one of its groups changes."""
 
 

@@ -22,6 +22,7 @@ import orjson
 
 from ....framework.errors import DamagedEntry
 from ....framework.memo import Memo
+from ....framework.recent_cache import SHORT_IDLE_SECONDS
 from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
@@ -120,7 +121,7 @@ class TokenGenerations:
     """The current generations of the entities in all namespaces. ``namespace`` is always a ``Namespace.token_id``."""
 
     def __init__(self) -> None:
-        self._decoded = Memo(lambda key, raw: Generation.load(raw))
+        self._decoded = Memo(lambda key, raw: Generation.load(raw), idle_seconds=SHORT_IDLE_SECONDS)
         self._unsaved_expiries: dict[str, float] = {}  # by storage key
 
     async def get(self, view: ReadView, namespace: str, entity_id: str) -> Generation:

@@ -26,6 +26,7 @@ from ....framework.formats.base64text import encode_urlsafe
 from ....framework.memo import Memo
 from ....framework.messages import NOTHING
 from ....framework.metrics import Metrics
+from ....framework.recent_cache import SHORT_IDLE_SECONDS
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import check_known
 from ....framework.toolkit.intact_reads import is_stored
@@ -91,7 +92,7 @@ class TokenStore:
         self._expiry_index = expiry_index
         self._creations, self.revocations = metrics.timing("token.create"), metrics.timing("token.revoke-tree")
         self._root_creations = metrics.counter("token.create_root")
-        self._decoded = Memo(TokenEntry.load)
+        self._decoded = Memo(TokenEntry.load, idle_seconds=SHORT_IDLE_SECONDS)
         self.on_revoke = list(on_revoke)
         self.by_entity = EntityIndex()
         self.generations = TokenGenerations()

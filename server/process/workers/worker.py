@@ -20,6 +20,7 @@ from ....framework.concurrency import tasks
 from ....framework.errors import NeedsLeader, StoreError
 from ....framework.host import memory
 from ....framework.metrics import INTERVAL, Metrics
+from ....framework.recent_cache import drop_idle_entries
 from ....storage.seals.shamir import ShamirSeal
 from ....storage.store import Store
 from ... import (
@@ -184,11 +185,12 @@ class _ServerConnector:
 
 
 async def _report_metrics(core: Core, upstream: Upstream) -> None:
-    """Send timings and counters to the server every second, and tune garbage collection periodically."""
+    """Send timings and counters to the server every second. Periodically tune garbage collection and trim caches."""
     for second in itertools.count():
         await asyncio.sleep(1)
         if second % INTERVAL == 0:
             memory.tune_gc(core.namespaces)
+            drop_idle_entries(core.clock.monotonic())
         core.metrics.end_interval(core.clock.time())
         timings = [
             [

@@ -21,7 +21,7 @@ def test_a_list_is_hashed_again_only_after_others_have_filled_the_cache():
 
     assert [count_hashes("a"), count_hashes("a")] == [2000, 0]
     assert [count_hashes("", 14_000), count_hashes("", 14_000)] == [14_000, 14_000]  # too large to keep
-    for prefix in "bcdefghijklmno":
+    for prefix in range(30):
         count_hashes(prefix)
     assert count_hashes("a") == 2000
 

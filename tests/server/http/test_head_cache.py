@@ -120,7 +120,7 @@ async def test_cleared_headers_are_freed_immediately(http):
     for _ in range(3):
         await http.request("GET", "/v1/kv-v1/a")
     head_cache = http.listener._server.head_cache
-    references = [weakref.ref(headers) for headers in head_cache._headers.values() if headers.heads]
+    references = [weakref.ref(head.headers) for head in head_cache._heads._used.values()]
     assert references
     gc.disable()
     try:
