@@ -13,6 +13,7 @@ import math
 import re
 import sys
 import time
+from collections import ChainMap
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
 from typing import Any, Final, NamedTuple
@@ -131,7 +132,14 @@ class _PlainClock(Clock):
     """Adds the methods of ``Clock`` to another object, which keeps all state that it accepts."""
 
     def __init__(self, source: Any) -> None:
-        vars(self)["_source"] = source
+        super().__setattr__("_source", source)
+
+    @property
+    def __dict__(self) -> ChainMap[str, Any]:  # type: ignore[override]
+        # pytest and mock undo a patch by deleting the attribute, unless they find its old value here.
+        own = super().__dict__
+        source = own.get("_source")
+        return ChainMap(own, {name: getattr(source, name, None) for name in dir(source) if not hasattr(Clock, name)})
 
     def time(self) -> float:
         return float(self._source.time())
@@ -142,18 +150,18 @@ class _PlainClock(Clock):
     def __setattr__(self, name: str, value: Any) -> None:
         # A patched method stays here. On the source, undoing the patch would make ``time`` call itself.
         if hasattr(Clock, name):
-            vars(self)[name] = value
+            super().__dict__[name] = value
             return
         try:
             setattr(self._source, name, value)
         except (AttributeError, TypeError, ValueError):  # The source is frozen, has slots, or is a validated model.
-            vars(self)[name] = value
+            super().__dict__[name] = value
         else:
-            vars(self).pop(name, None)
+            super().__dict__.pop(name, None)
 
     def __delattr__(self, name: str) -> None:
-        if name in vars(self):
-            del vars(self)[name]
+        if name in super().__dict__:
+            del super().__dict__[name]
         else:
             delattr(self._source, name)
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import copy
 from dataclasses import dataclass
+from unittest import mock
 
 import pytest
 from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock
@@ -194,6 +195,24 @@ def test_a_plugin_test_adds_attributes_to_any_clock(options):
     assert (clock.calls, clock.time()) == (2, 5)
     del clock.calls
     assert not hasattr(clock, "calls")
+
+
+@pytest.mark.parametrize("slots", [False, True])
+def test_undoing_a_patch_restores_the_state_of_a_plugin_tests_clock(monkeypatch, slots):
+    @dataclass(slots=slots)
+    class Plain:
+        now: int
+
+        def time(self):
+            return self.now
+
+    clock = as_clock(Plain(5))
+    with monkeypatch.context() as patch:
+        patch.setattr(clock, "now", 7)
+        with mock.patch.object(clock, "now", 9, create=True):
+            assert clock.time() == 9
+        assert clock.time() == 7
+    assert clock.time() == 5
 
 
 def test_a_confirmation_needs_an_operator_and_ends_with_the_next_jump():
