@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
 from .. import durations, terminal, transport
 from ..client import APIError, ClientError
 from ..command import ONE, Command, Group
+from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
@@ -25,6 +27,7 @@ from .machine_join import JOIN, is_unprotected, sync_advice
 from .machine_manifests import SERVER_ADDRESS, print_manifests
 
 _PATH = "identity/machine"
+_HOST_MOUNT = {"mount": "approle"}
 
 
 def add(run: Invocation) -> int:
@@ -33,14 +36,14 @@ def add(run: Invocation) -> int:
     if account := run.flags.get_string("service-account"):
         return _add_service_account(run, access | {"name": name, "service_account": account})
     with run.on_error(f"Error adding {name}"):
-        body = _code_fields(run) | access | {"name": name}
+        body = _HOST_MOUNT | _mount_field(run) | _code_fields(run) | access | {"name": name}
         try:
             response = run.client.write(_PATH, body)
         except APIError as e:
             if e.status != 404 or not _supports_machines(run):
                 raise
             # A new mount serves requests only after its commit, so the server cannot do this in the same request.
-            run.client.write(f"sys/auth/{body.get('mount', 'approle')}", {"type": "approle"})
+            run.client.write(f"sys/auth/{body['mount']}", {"type": "approle"})
             response = run.client.write(_PATH, body)
     code = extract_data(run, response)
     if not any(access.values()):
@@ -75,7 +78,7 @@ def new_code(run: Invocation) -> int:
     revoke = run.flags.get_bool("revoke")
     with run.on_error(f"Error creating a join code for {run.args[0]}"):
         body = _code_fields(run) | {"revoke": revoke}
-        code = extract_data(run, run.client.write(f"{_machine_path(run)}/join-code", body))
+        code = extract_data(run, _write(run, "join-code", body))
     for section in report_sections(code, "it"):
         terminal.warn(f"{section}\n")  # not on standard output, from which scripts take the code
     message = "Created a join code. Earlier credentials " + ("are revoked." if revoke else "stay valid.")
@@ -95,7 +98,8 @@ def list_(run: Invocation) -> int:
 
 def show(run: Invocation) -> int:
     with run.on_error(f"Error reading {run.args[0]}"):
-        machine = extract_data(run, run.client.request_secret("GET", _machine_path(run), query=_mount_field(run)))
+        response = _with_mount(run, lambda mount: run.client.request_secret("GET", _machine_path(run), query=mount))
+        machine = extract_data(run, response)
     if not run.is_table:
         return run.print_data(machine)
     run.print_table([
@@ -122,14 +126,28 @@ def tune(run: Invocation) -> int:
         raise CommandError("Specify -notify=true, -notify=false or -clear-reports.", 1)
     with run.on_error(f"Error tuning {run.args[0]}"):
         body = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags}
-        run.client.write(f"{_machine_path(run)}/tune", _mount_field(run) | body)
+        _write(run, "tune", body)
     return run.echo(f"Success! Tuned the machine {run.args[0]}.")
 
 
 def remove(run: Invocation) -> int:
     with run.on_error(f"Error removing {run.args[0]}"):
-        report = extract_data(run, run.client.write(f"{_machine_path(run)}/remove", _mount_field(run)))
+        report = extract_data(run, _write(run, "remove", {}))
     return print_removal(run, report, "Removed", "it")
+
+
+def _write(run: Invocation, action: str, body: dict[str, Any]) -> Secret | None:
+    return _with_mount(run, lambda mount: run.client.write(f"{_machine_path(run)}/{action}", mount | body))
+
+
+def _with_mount(run: Invocation, send: Callable[[dict[str, Any]], Secret | None]) -> Secret | None:
+    """Name even the default mount, because a policy may require the parameter."""
+    try:
+        return send(_HOST_MOUNT | _mount_field(run))
+    except APIError as error:
+        if error.status != 404 or _mount_field(run):
+            raise
+    return send({})  # Without a mount, the server also looks for a service account.
 
 
 def _machine_path(run: Invocation) -> str:
@@ -145,7 +163,7 @@ def _mount_field(run: Invocation) -> dict[str, Any]:
 def _code_fields(run: Invocation) -> dict[str, Any]:
     ttl = run.flags.get_int("ttl")
     address = run.client.settings.address.text if run.client.settings.dry_run_format else link_base(run)
-    fields = _mount_field(run) | {"address": address} | ({"ttl": ttl // durations.SECOND} if ttl else {})
+    fields: dict[str, Any] = {"address": address} | ({"ttl": ttl // durations.SECOND} if ttl else {})
     return fields | ({"ca": ca} if (ca := run.flags.get_string("ca")) else {})
 
 

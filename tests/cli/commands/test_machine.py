@@ -232,7 +232,9 @@ def test_manifests_have_the_ca_from_the_directory_of_a_tls_secret(caveau, site, 
     monkeypatch.setenv("CAVEAU_SERVICE_ADDR", site[2])
     caveau("auth", "enable", "kubernetes")
     manifests = caveau("machine", "add", "pod", "-service-account=shop/pod", "-read=secret/apps/immich").out
-    caveau("machine", "remove", "pod")
+    assert "shop/pod" in caveau("machine", "show", "pod").out
+    assert caveau("machine", "remove", "pod", "-mount=approle").code == 2
+    assert caveau("machine", "remove", "pod").code == 0
     assert f"caBundle: {base64.b64encode(ca).decode()}" in manifests
 
 
@@ -263,3 +265,18 @@ def test_a_policy_may_allow_only_the_default_mount(caveau, add, monkeypatch):
     monkeypatch.setenv("VAULT_TOKEN", caveau("token", "create", "-policy=codes", "-field=token").out)
     assert caveau("machine", "new-code", "limited").code == 0
     assert "permission denied" in caveau("machine", "new-code", "limited", "-mount=other").err
+
+
+@pytest.mark.usefixtures("add")
+def test_a_policy_may_require_the_mount(caveau, monkeypatch):
+    policy = """
+    path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }
+    path "identity/machine*" {
+      capabilities        = ["read", "update"]
+      required_parameters = ["mount"]
+    }"""
+    assert caveau("policy", "write", "mounts", "-", stdin=policy).code == 0
+    monkeypatch.setenv("VAULT_TOKEN", caveau("token", "create", "-policy=mounts", "-field=token").out)
+    for command in ("add", "show", "new-code", "remove"):
+        result = caveau("machine", command, "required")
+        assert result.code == 0, result.err
