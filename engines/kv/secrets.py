@@ -24,8 +24,10 @@ from typing import Annotated
 from ...framework.clock import parse_rfc3339, rfc3339
 from ...framework.engine import Context
 from ...framework.errors import DamagedEntry
+from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
+from ...framework.recent_cache import IDLE_SECONDS
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ...framework.toolkit.kv_backend import KvBackend
@@ -44,6 +46,8 @@ from .search_cache import SearchTextCache
 
 CONFIG = "config"
 _DEFAULT_CONFIG = Config()
+_CACHE_SIZE = 1024
+_MIN_CACHED_BYTES = 2048  # Shorter metadata is decoded in microseconds, but thousands of versions take milliseconds.
 
 
 class SecretPath(Params):
@@ -71,6 +75,7 @@ class SecretStore(KvBackend):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
+        self._large_metadata = Memo(lambda _, raw: Secret.decode(raw), _CACHE_SIZE, idle_seconds=IDLE_SECONDS)
         self._search_cache = SearchTextCache()
         self._upgrade_time = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
@@ -100,7 +105,9 @@ class SecretStore(KvBackend):
                     created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=versions
                 )
             raw = await storage.get(metadata_key(path))  # it may have been moved between the two reads
-        return None if raw is None else Secret.decode(raw)
+        if raw is None:
+            return None
+        return Secret.decode(raw) if len(raw) < _MIN_CACHED_BYTES else self._large_metadata(path, raw)
 
     async def load_for_update(self, storage: View, path: str) -> Secret | None:
         """Return the metadata of a secret that is about to change, first converting a version 1 secret to version 2."""
@@ -113,7 +120,10 @@ class SecretStore(KvBackend):
 
     def save_secret(self, storage: View, path: str, secret: Secret) -> None:
         """Store the metadata of a secret."""
-        storage.put(metadata_key(path), secret.encode())
+        raw = secret.encode()
+        storage.put(metadata_key(path), raw)
+        if len(raw) >= _MIN_CACHED_BYTES:
+            self._large_metadata.prime(path, raw, secret)
 
     async def load_data(self, storage: ReadView, path: str, number: int) -> bytes | None:
         """Return the data of a version as JSON text, or None if there is none."""

@@ -3,6 +3,7 @@ from __future__ import annotations
 import orjson
 import pytest
 from caveau.engines.kv import factory
+from caveau.engines.kv.records import Secret
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedOperation
 
@@ -193,3 +194,14 @@ class _ConcurrentlyUpgradedView:
             self.moved = True
             await self._mount("update", "delete/a", versions=[99])
         return value
+
+
+async def test_a_long_history_is_not_decoded_for_each_request(kv2, monkeypatch):
+    await kv2("update", "config", {"max_versions": 1000})
+    for number in range(100):
+        await kv2("update", "data/a", {"data": {"n": number}})
+    monkeypatch.setattr(Secret, "decode", lambda raw: pytest.fail("the metadata was decoded again"))
+    await kv2("update", "data/a", {"data": {"n": "last"}})
+    assert (await kv2("read", "data/a")).data["metadata"]["version"] == 101
+    await kv2("delete", "data/a")
+    assert (await kv2("read", "data/a")).status == 404
