@@ -35,9 +35,6 @@ from .storage import ReadView, View
 
 T = TypeVar("T")
 
-"""How many matches each engine caches, and the longest path that is cached, in characters. A match takes 400 bytes.
-Without the cache, a request takes 3 us longer."""
-
 
 class System(Protocol):
     """The services that the server offers to an engine."""

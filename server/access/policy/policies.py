@@ -34,8 +34,7 @@ RESERVED_POLICIES = ("response-wrapping", "control-group")
 POLICY_KIND = "policy"
 """The kind of policy entries in the expiry index."""
 
-# maximum cached ACLs: for tokens without an entity, and per entity
-_MAX_CACHED_ACLS = 10_000
+_MAX_CACHED_ACLS = 10_000  # for tokens without an entity
 _MAX_INLINE_PARSE_BYTES = 16 << 10
 """Texts longer than this are parsed in a thread. This takes about half a millisecond for each KiB."""
 _MAX_INLINE_COMPILE_RULES = 1000
@@ -74,6 +73,7 @@ class PolicyStore:
         self._gets = gets
         self._expiry_index = expiry_index
         self._parsed = Memo(_decode, idle_seconds=IDLE_SECONDS)
+        self._parsed_large = Memo(_decode)  # kept for longer, because parsing one can take a second
         self._thread_lock = asyncio.Lock()  # held while a large policy is parsed or compiled
         self._compiled: RecentCache[tuple[str, ...], CachedAcl] = RecentCache(_MAX_CACHED_ACLS, SHORT_IDLE_SECONDS)
         self._builtin = {
@@ -110,11 +110,12 @@ class PolicyStore:
 
     async def _parse_cached(self, name: str, raw: bytes) -> StoredPolicy:
         """Parse a stored record, using the cache. Large policies are parsed in a thread."""
-        if len(raw) > _MAX_INLINE_PARSE_BYTES:
-            async with self._thread_lock:  # only one request parses it, and the others wait for that
-                if not self._parsed.is_cached(name, raw):
-                    self._parsed.prime(name, raw, await asyncio.to_thread(_decode, name, raw))
-        return self._parsed(name, raw)
+        if len(raw) <= _MAX_INLINE_PARSE_BYTES:
+            return self._parsed(name, raw)
+        async with self._thread_lock:  # only one request parses it, and the others wait for that
+            if not self._parsed_large.is_cached(name, raw):
+                self._parsed_large.prime(name, raw, await asyncio.to_thread(_decode, name, raw))
+        return self._parsed_large(name, raw)
 
     def _is_policy_expired(self, policy: Policy) -> bool:
         return policy.expiration is not None and is_due(policy.expiration, self._clock.time())
@@ -177,7 +178,8 @@ class PolicyStore:
             "expiration": policy.expiration,
         })  # fmt: skip
         view.put(self._key(policy.name), raw)
-        self._parsed.prime(policy.name, raw, stored)
+        cache = self._parsed if len(raw) <= _MAX_INLINE_PARSE_BYTES else self._parsed_large
+        cache.prime(policy.name, raw, stored)
         if policy.expiration is not None:
             self._expiry_index.add(view, self._namespace, policy.expiration, POLICY_KIND, escape(policy.name))
 
