@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import tracemalloc
+
 import orjson
 from caveau.server.audit.hashing import Hasher
 from caveau.server.audit.response_cache import ResponseCache
@@ -31,3 +33,16 @@ def test_a_stored_number_is_hashed_even_if_the_server_has_returned_the_same_json
     assert cache.hashed_json(text, {"pin": 4711}, False) == text
     for data, from_client in ((orjson.Fragment(text), False), ({"pin": 4711}, True)):
         assert orjson.loads(cache.hashed_json(text, data, from_client)) == {"pin": HASH("4711")}
+
+
+def test_a_small_response_does_not_keep_the_buffer_of_the_encoder():
+    cache, count = ResponseCache(str.upper), 500
+    tracemalloc.start()
+    try:
+        for number in range(count):
+            data = {"password": str(number)}
+            cache.hashed_json(orjson.dumps(data), data, False)
+        retained_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert retained_bytes / count < 500  # orjson allocates at least 1 KiB

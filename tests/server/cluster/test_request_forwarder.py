@@ -9,6 +9,7 @@ import pytest
 from caveau.framework.errors import StoreError, Unavailable
 from caveau.server.cluster.request_forwarder import RequestForwarder
 from caveau.server.config import ListenerConfig
+from caveau.server.http.head_cache import HeadCache
 from caveau.server.http.listeners import Listener
 from caveau.server.http.parsing import MAX_HEADERS
 from caveau.server.process.edge.edge import Edge
@@ -96,6 +97,19 @@ async def test_the_original_client_identity_is_forwarded(two):
     assert request.headers["x-own"] == "here"
     assert not [name for name in request.headers if name.lower().startswith("x-caveau")]
     writer.close()
+
+
+async def test_the_head_of_a_forwarded_request_is_not_cached(two, monkeypatch):
+    is_cached, store = [], HeadCache.store
+
+    def spy(cache, data, request):
+        store(cache, data, request)
+        if b"/kv-v2/data/a" in data:
+            is_cached.append(cache.lookup(data, request.protocol) is not None)
+
+    monkeypatch.setattr(HeadCache, "store", spy)
+    assert (await two.nodes[1].ask("DELETE", "kv-v2/data/a", new="header")).status == 204
+    assert is_cached == [True, False]  # on the standby, and on the active node
 
 
 async def test_a_request_may_have_as_many_headers_as_on_the_active_node(two):
