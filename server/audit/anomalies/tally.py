@@ -8,7 +8,6 @@ from typing import Final
 from ....framework.errors import PermissionDenied
 from ...access.tokens.tokens import TokenEntry
 from ...mounts.layout import Namespace
-from ...mounts.mounts import Mount
 from ..record import Record
 from .access import Access, format_client_name
 
@@ -26,7 +25,7 @@ class RequestTally:
     def __init__(self) -> None:
         self.missed = 0
         self._counts: dict[tuple[int, str, str, str, int], int] = {}
-        self._details: dict[tuple[int, str, str, str, int], tuple[TokenEntry | None, Namespace, Mount | None]] = {}
+        self._details: dict[tuple[int, str, str, str, int], tuple[TokenEntry | None, Namespace, str]] = {}
 
     def record(self, record: Record) -> None:
         """Count a completed request, classified as a read, a login, a denial or other."""
@@ -44,7 +43,8 @@ class RequestTally:
             self._counts[key] = count + 1
         elif len(self._counts) < _MAX_ENTRIES:
             self._counts[key] = 1
-            self._details[key] = token, record.namespace, record.mount
+            # The tally outlives a seal. The mount itself would keep its engine and the cache of decrypted entries.
+            self._details[key] = token, record.namespace, "" if record.mount is None else record.mount.point
         else:
             self.missed += 1
 
@@ -54,7 +54,7 @@ class RequestTally:
         details, self._details = self._details, {}
         for key, count in counts.items():
             _, operation, path, address, result = key
-            token, namespace, mount = details[key]
+            token, namespace, mount_point = details[key]
             name = (
                 ""
                 if token is None
@@ -67,7 +67,7 @@ class RequestTally:
                 operation,
                 namespace.path,
                 path,
-                "" if mount is None else mount.point,
+                mount_point,
                 address,
                 login=result == _LOGIN,
                 refused=result == _DENIED,

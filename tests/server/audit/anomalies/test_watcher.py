@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import logging
+import weakref
 from types import SimpleNamespace
 
 import orjson
@@ -15,6 +17,7 @@ from caveau.server.config.model import AnomalyDetectionConfig
 from caveau.server.process.workers.pool import WorkerPool
 from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.harness import Server
+from caveau.tests.support.waiting import eventually
 
 HOUR = 3600.0
 
@@ -134,3 +137,15 @@ async def test_a_timeout_while_saving_the_state_is_logged(server, caplog, monkey
     with caplog.at_level(logging.INFO, "caveau"):
         await server.seal()
     assert "failed to store the client baselines: timed out" in caplog.text
+
+
+async def test_unprocessed_requests_do_not_keep_decrypted_entries_after_a_seal(server):
+    store = weakref.ref(server.tenant.store)
+    await server.call("read", "kv-v2/data/a", token=await server.token(["app"]))
+    await server.call("update", "sys/seal")
+
+    def is_freed():
+        gc.collect()
+        return store() is None
+
+    await eventually(is_freed)
