@@ -122,9 +122,10 @@ def soak(clusters: list[Cluster], requests: int, rate: float) -> int:
         for sample in range(_SAMPLES + 1):
             goal = requests * sample // _SAMPLES
             while clients[0].requests < goal:
+                round_began, sent = time.monotonic(), clients[0].requests
                 list(threads.map(Client.run_round, clients, [rounds] * len(clients)))
                 rounds += 1
-                time.sleep(max(0, began + clients[0].requests / rate - time.monotonic()))
+                time.sleep(max(0, round_began + (clients[0].requests - sent) / rate - time.monotonic()))
             sizes = [max(anonymous_memory(server.pid) for server in cluster.servers) for cluster in clusters]
             maximum = max(maximum, sizes[-1])
             cells = " | ".join(f"{size / 2**20:.1f}" for size in sizes)
