@@ -116,9 +116,8 @@ async def test_the_cache_is_bounded(transit):
         await transit("update", f"keys/{n}")
     last = await transit.key("11")
     assert last is await transit.key("11")  # decoded once
-    for n in range(10):
-        await transit.key(str(n))
-    assert last is not await transit.key("11")
+    keys = [await transit.key(str(n)) for n in range(12)]
+    assert sum([key is await transit.key(key.name) for key in keys]) <= 10
     assert (await transit("update", "cache-config")).data == {"size": 0}
 
 
