@@ -12,8 +12,9 @@ from weakref import ref
 _GC_THRESHOLD = (20_000, 20, 20)  # requests create no reference cycles, so garbage is rare
 
 _DUMPABLE = 4  # PR_SET_DUMPABLE
-_M_MMAP_THRESHOLD = -3  # mallopt(3)
+_M_TRIM_THRESHOLD, _M_MMAP_THRESHOLD = -1, -3  # mallopt(3)
 _MMAP_THRESHOLD_BYTES = 128 << 10  # glibc's initial value
+_MAX_FREE_BYTES = 1 << 20  # more than the buffers of connections and audit batches, which are worth reusing
 
 _expects_large = False
 _last_owner: ref[Any] | None = None
@@ -47,15 +48,22 @@ async def expect_large_blocks() -> None:
     global _expects_large
     if not _expects_large:
         _expects_large = True
-        await asyncio.to_thread(_pin_mmap_threshold)
+        await asyncio.to_thread(_pin_thresholds)
 
 
-def _pin_mmap_threshold() -> None:
-    """Pin glibc's mmap threshold, which disables its dynamic adjustment."""
-    import ctypes  # slow to import, and few servers get large requests
+async def limit_free_memory() -> None:
+    """Limit the freed memory that glibc keeps. After a Raft log segment was read, that would be 16 MB per thread."""
+    await asyncio.to_thread(_pin_thresholds)
+
+
+def _pin_thresholds() -> None:
+    """Pin glibc's thresholds, which disables their dynamic adjustment."""
+    import ctypes  # slow to import
 
     with suppress(AttributeError, OSError):  # another C library
-        ctypes.CDLL(None).mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES)
+        mallopt = ctypes.PyDLL(None).mallopt  # holds the GIL, so that two calls cannot overtake each other
+        mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)
+        mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES if _expects_large else _MAX_FREE_BYTES)
 
 
 class _Placeholder:

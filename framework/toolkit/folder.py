@@ -8,6 +8,7 @@ from typing import Generic, TypeVar
 
 from ..concurrency.cooperative_yield import CooperativeYield
 from ..memo import Memo
+from ..recent_cache import IDLE_SECONDS
 from ..storage import ReadView, View
 from ..stored_record import StoredRecord
 
@@ -24,7 +25,7 @@ class Folder(Generic[R]):
     def __init__(self, path: str, record: type[R], builtin: Mapping[str, R] = MappingProxyType({})) -> None:
         self.path = path
         self.builtin = builtin
-        self.decode = Memo[R](lambda _, raw: record.load(raw), _CACHE_SIZE)
+        self.decode = Memo[R](lambda _, raw: record.load(raw), _CACHE_SIZE, idle_seconds=IDLE_SECONDS)
 
     async def get(self, view: ReadView, name: str) -> R | None:
         """Return the stored record ``name``, or else the built-in one of that name, or None."""

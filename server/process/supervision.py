@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import os
 from typing import TYPE_CHECKING, Any
 
@@ -44,8 +45,10 @@ async def roll_metrics_periodically(core: Core) -> None:
     from ..telemetry.runtime import measure_gc_pauses
 
     with measure_gc_pauses(core.metrics):
-        while True:
+        for interval in itertools.count():
             await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
             core.metrics.end_interval(core.clock.time())
             memory.tune_gc(core.namespaces)
             drop_idle_entries(core.clock.monotonic())
+            if not interval:  # not earlier, because it would delay the start
+                await memory.limit_free_memory()
