@@ -27,6 +27,7 @@ from .messages import Auth, Client, Intent, Lease, Request, Response, WrapInfo
 from .metrics import Value
 from .params import Params
 from .problems import Job, Problems
+from .recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from .records import record_class
 from .repair import RepairRules
 from .routes import METHODS, Declaration, Route, captures
@@ -34,6 +35,9 @@ from .server_files import NO_FILES, ServerFiles
 from .storage import ReadView, View
 
 T = TypeVar("T")
+
+_MATCH_CACHE_SIZE, _MAX_CACHED_PATH_LENGTH = 2048, 256
+"""How many matches each engine caches, and the longest path that is cached, in characters."""
 
 
 class System(Protocol):
@@ -204,6 +208,7 @@ class Engine:
     does.
     """
     _index: ClassVar[dict[tuple[str, str], list[Route]]] = {}  # by operation and literal first segment
+    _matches: ClassVar[RecentCache[tuple[str, str], tuple[Route, dict[str, str]]]] = RecentCache(0)
 
     def __init__(self, context: Context) -> None:
         self.context = context
@@ -337,6 +342,7 @@ class Engine:
         routes.sort(key=lambda r: r.specificity)
         cls.routes = tuple(routes)
         cls.path_fields = frozenset(spec.key for route in routes if (spec := route.path_field))
+        cls._matches = RecentCache(_MATCH_CACHE_SIZE, SHORT_IDLE_SECONDS)
         cls._index = _index_routes(routes)
 
     @classmethod
@@ -350,10 +356,16 @@ class Engine:
 
         Raises UnsupportedPath, or UnsupportedOperation if the path exists only for other operations.
         """
+        cached = cls._matches.get((op, path))
+        if cached is not None:
+            return cached
         first = path.partition("/")[0]
         for route in cls._candidates(op, first):
             if regex_match := route.regex.fullmatch(path):
-                return route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
+                match = route, {k: v for k, v in regex_match.groupdict().items() if v is not None}
+                if len(path) <= _MAX_CACHED_PATH_LENGTH:
+                    cls._matches.put((op, path), match)
+                return match
         allowed = [o for o in METHODS if any(route.regex.fullmatch(path) for route in cls._candidates(o, first))]
         raise UnsupportedOperation(allowed=allowed) if allowed else UnsupportedPath
 

@@ -46,8 +46,7 @@ from .search_cache import SearchTextCache
 
 CONFIG = "config"
 _DEFAULT_CONFIG = Config()
-_CACHE_SIZE = 1024
-_MIN_CACHED_BYTES = 2048  # Shorter metadata is decoded in microseconds, but thousands of versions take milliseconds.
+_CACHE_SIZE = 1024  # Decoded metadata records. An entry takes up to 4 KB.
 
 
 class SecretPath(Params):
@@ -75,7 +74,7 @@ class SecretStore(KvBackend):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._large_metadata = Memo(lambda _, raw: Secret.decode(raw), _CACHE_SIZE, idle_seconds=IDLE_SECONDS)
+        self._metadata_cache = Memo(lambda _, raw: Secret.decode(raw), _CACHE_SIZE, idle_seconds=IDLE_SECONDS)
         self._search_cache = SearchTextCache()
         self._upgrade_time = ""  # the time in ``upgraded``, if there may be version 1 secrets
 
@@ -105,9 +104,7 @@ class SecretStore(KvBackend):
                     created_time=time, updated_time=time, current_version=1, oldest_version=1, versions=versions
                 )
             raw = await storage.get(metadata_key(path))  # it may have been moved between the two reads
-        if raw is None:
-            return None
-        return Secret.decode(raw) if len(raw) < _MIN_CACHED_BYTES else self._large_metadata(path, raw)
+        return None if raw is None else self._metadata_cache(path, raw)
 
     async def load_for_update(self, storage: View, path: str) -> Secret | None:
         """Return the metadata of a secret that is about to change, first converting a version 1 secret to version 2."""
@@ -119,11 +116,10 @@ class SecretStore(KvBackend):
         return secret
 
     def save_secret(self, storage: View, path: str, secret: Secret) -> None:
-        """Store the metadata of a secret."""
+        """Store the metadata of a secret, and update the cache of decoded records."""
         raw = secret.encode()
         storage.put(metadata_key(path), raw)
-        if len(raw) >= _MIN_CACHED_BYTES:
-            self._large_metadata.prime(path, raw, secret)
+        self._metadata_cache.prime(path, raw, secret)  # so that the next write need not decode it
 
     async def load_data(self, storage: ReadView, path: str, number: int) -> bytes | None:
         """Return the data of a version as JSON text, or None if there is none."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
 from ...framework import Response
@@ -417,6 +418,7 @@ def _error_json(error: CaveauError | None) -> bytes:
     return b',"error":' + dumps_lossy(f"1 error occurred:\n\t* {text}\n\n") if text else b""
 
 
+@lru_cache(256)
 def _client_json(address: str, peer: object) -> bytes:
     """Serialize the ``remote_address`` and ``remote_port`` fields. ``peer`` is the socket's peer, which may be a
     proxy.

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from ....framework.formats.globs import matches
 from ....framework.params import Params
+from ....framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from ....framework.records import record_class
 from ....framework.routes import Route
 from ...mounts.path_names import PathName
@@ -21,6 +22,8 @@ from .templating import fill_filter_path, render_rule
 if TYPE_CHECKING:
     from .subject import Subject
 
+_CACHE_SIZE: Final = 2048
+_MAX_CACHED_PATH_LENGTH: Final = 256
 _ROOT: Final = Decision(allowed=True, root=True, sudo=True, policies=("root",))
 _NO_RULE: Final = Decision(allowed=False, reason="no rule for this path")
 _UNKNOWN: Final = Decision(allowed=False, reason="unknown operation")
@@ -105,6 +108,7 @@ class ACL:
         self._blocked_denials = denied
         self._blocked_rules = PathRules({blocked.path: blocked for blocked in self.blocked}) if self.blocked else None
         self._respelled = RespelledRules(self._rules)
+        self._rule_cache: RecentCache[str, MergedRule] = RecentCache(_CACHE_SIZE, SHORT_IDLE_SECONDS)
 
     def deny_rules(self) -> PathRules[MergedRule]:
         """Index only the rules that deny, so that no other rule takes priority over them."""
@@ -145,7 +149,11 @@ class ACL:
             return self._respelled.find(op, path, names)
         if op in ("list", "scan"):
             return self._rules.find_for_list(path if path.endswith("/") else path + "/")
-        return self._rules.find(path)
+        if (merged := self._rule_cache.get(path)) is None:
+            merged = self._rules.find(path)
+            if merged is not None and len(path) <= _MAX_CACHED_PATH_LENGTH:
+                self._rule_cache.put(path, merged)
+        return merged
 
     def _evaluate(
         self, merged: MergedRule | None, op: str, path: str, data: Mapping[str, Any] | None, wrap_ttl: float | None

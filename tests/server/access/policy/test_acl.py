@@ -340,6 +340,16 @@ def test_grants_under_a_nested_mount() -> None:
         assert acl(f'path "{rule}" {{ policy = "read" }}').grants_under("a/b/") is expected, rule
 
 
+def test_the_lookup_cache_is_bounded() -> None:
+    compiled = acl('path "a/*" { policy = "read" }')
+    for number in range(5000):
+        assert compiled.allow("read", f"a/{number}").allowed
+        assert not compiled.allow("read", f"b/{number}").allowed
+        assert compiled.allow("read", "a/" + "x" * 300 + str(number)).allowed
+    assert len(compiled._rule_cache) <= 2048
+    assert compiled._rule_cache.get("a/" + "x" * 300 + "4999") is None
+
+
 QUICK = settings(deadline=None, max_examples=60)  # No deadline, so that a busy machine does not cause failures.
 
 SEGMENT = st.sampled_from(["a", "b", "ab", "+", "+b", ""])
