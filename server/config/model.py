@@ -303,7 +303,8 @@ class ServerConfig:
     disable_cache: bool = directive(ANY_FLAG, False)
     """If true, the read cache is disabled, and entries are decrypted on every read."""
     cache_size: int = directive(NATURAL, 131072, example="262144")
-    """Memory for the cache of decrypted entries, in units of 128 bytes. The default is 16 MiB (131072 units)."""
+    """Memory for the cache of decrypted entries, in units of 128 bytes. The default is 16 MiB (131072 units).
+    Keys that do not exist take up to a sixteenth more."""
     worker_processes: int = directive(NATURAL, 0, example="1")
     """Number of additional [worker processes](server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
