@@ -56,16 +56,18 @@ class RecentCache(Generic[K, V]):
         """Cache ``value``, unless it exceeds the limit on its own. Idle entries are the first to make room."""
         cost = self._cost(key, value)
         with _lock:
-            self.discard(key)
+            if key in self._used or key in self._idle:
+                self.discard(key)
             if cost > self._limit:
                 return
             while self._size + cost > self._limit:
                 if not self._idle:
                     self._idle, self._used = self._used, {}
-                self._size -= self._cost(*self._idle.popitem())
+                old_key, old_value = self._idle.popitem()
+                self._size -= self._cost(old_key, old_value)
             self._used[key] = value
             self._size += cost
-            if len(self) == _SMALL_CACHE_ENTRIES:
+            if len(self._used) + len(self._idle) == _SMALL_CACHE_ENTRIES:
                 _large_caches.add(self)
 
     def discard(self, key: K) -> bool:
