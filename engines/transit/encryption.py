@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import hmac
 from collections.abc import Callable
+from functools import partial
 from os import urandom
 from typing import Protocol
 from weakref import ref
 
-from Crypto.Cipher import ChaCha20_Poly1305
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP, AsymmetricPadding, PKCS1v15
@@ -36,13 +36,15 @@ class XChaCha20Poly1305:
     (draft-irtf-cfrg-xchacha-03)."""
 
     def __init__(self, key: bytes) -> None:
-        self._key = key
+        from Crypto.Cipher import ChaCha20_Poly1305  # slow to import, and rarely needed
+
+        self._new_cipher = partial(ChaCha20_Poly1305.new, key=key)
 
     def encrypt(self, nonce: bytes, data: bytes, associated_data: bytes | None) -> bytes:
         """Encrypt ``data``, and return the ciphertext followed by the tag that authenticates it and
         ``associated_data``.
         """
-        cipher = ChaCha20_Poly1305.new(key=self._key, nonce=nonce)
+        cipher = self._new_cipher(nonce=nonce)
         cipher.update(associated_data or b"")
         sealed, tag = cipher.encrypt_and_digest(data)
         return sealed + tag
@@ -51,7 +53,7 @@ class XChaCha20Poly1305:
         """Verify and decrypt ``data``, a ciphertext followed by its tag. Raises InvalidTag if authentication fails."""
         if len(data) < _TAG_BYTES:
             raise InvalidTag
-        cipher = ChaCha20_Poly1305.new(key=self._key, nonce=nonce)
+        cipher = self._new_cipher(nonce=nonce)
         cipher.update(associated_data or b"")
         try:
             return cipher.decrypt_and_verify(data[:-_TAG_BYTES], data[-_TAG_BYTES:])
