@@ -5,12 +5,9 @@ from __future__ import annotations
 import asyncio
 import gc
 import sys
-from functools import cache
-from typing import TYPE_CHECKING, Any
+from contextlib import suppress
+from typing import Any
 from weakref import ref
-
-if TYPE_CHECKING:
-    from ctypes import PyDLL
 
 _GC_THRESHOLD = (20_000, 20, 20)  # requests create no reference cycles, so garbage is rare
 
@@ -54,34 +51,19 @@ async def expect_large_blocks() -> None:
         await asyncio.to_thread(_pin_thresholds)
 
 
-def release_free_memory() -> None:
-    """Return the freed memory that glibc keeps to the system. Call this periodically.
-
-    A thread would not help: it would hold the heap's lock, which the event loop needs too.
-    """
-    _pin_thresholds()  # malloc_trim skips the end of another thread's heap
-    if glibc := _glibc():
-        glibc.malloc_trim(0)
+async def limit_free_memory() -> None:
+    """Limit the freed memory that glibc keeps. After a Raft log segment was read, that would be 16 MB per thread."""
+    await asyncio.to_thread(_pin_thresholds)
 
 
 def _pin_thresholds() -> None:
     """Pin glibc's thresholds, which disables their dynamic adjustment."""
-    if glibc := _glibc():
-        glibc.mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)
-        glibc.mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES if _expects_large else _MAX_FREE_BYTES)
-
-
-@cache
-def _glibc() -> PyDLL | None:
-    """Return glibc, or None with another C library or a Python that was built without ctypes."""
-    try:
+    with suppress(ImportError, AttributeError, OSError):  # a Python without ctypes, or another C library
         import ctypes  # slow to import
 
-        library = ctypes.PyDLL(None)  # holds the GIL, so that two calls cannot overtake each other
-        library.malloc_trim.argtypes = [ctypes.c_size_t]
-    except (ImportError, AttributeError, OSError):
-        return None
-    return library
+        mallopt = ctypes.PyDLL(None).mallopt  # holds the GIL, so that two calls cannot overtake each other
+        mallopt(_M_TRIM_THRESHOLD, _MAX_FREE_BYTES)
+        mallopt(_M_MMAP_THRESHOLD, _MMAP_THRESHOLD_BYTES if _expects_large else _MAX_FREE_BYTES)
 
 
 class _Placeholder:

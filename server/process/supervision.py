@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from ..core import Core
 
 _EXIT_TIMEOUT_SECONDS = 20.0  # the shutdown may wait for the part that has failed
-_INTERVALS_PER_RELEASE = 6  # free memory is released once a minute
 
 
 class ExitOnFailure:
@@ -51,5 +50,5 @@ async def roll_metrics_periodically(core: Core) -> None:
             core.metrics.end_interval(core.clock.time())
             memory.tune_gc(core.namespaces)
             drop_idle_entries(core.clock.monotonic())
-            if interval % _INTERVALS_PER_RELEASE == 0:
-                memory.release_free_memory()
+            if not interval:  # not earlier, because it would delay the start
+                await memory.limit_free_memory()

@@ -40,7 +40,7 @@ def test_frozen_server_state_is_collected_once_it_is_replaced():
 
 READ_A_SEGMENT = """
 import asyncio, psutil
-from caveau.framework.host.memory import release_free_memory
+from caveau.framework.host.memory import limit_free_memory
 
 def read_segment():
     segment = b"x" * (8 << 20)
@@ -48,7 +48,7 @@ def read_segment():
 
 async def main():
     read_segment()  # as a node does when it starts
-    release_free_memory()
+    await limit_free_memory()
     before = psutil.Process().memory_info().rss
     await asyncio.to_thread(read_segment)
     print(psutil.Process().memory_info().rss - before)
@@ -62,22 +62,6 @@ def test_a_thread_does_not_keep_the_memory_of_a_log_segment():
     assert int(subprocess.check_output([sys.executable, "-c", READ_A_SEGMENT])) < 7 << 20
 
 
-FREE_BETWEEN_BLOCKS = """
-import psutil
-from caveau.framework.host.memory import release_free_memory
-
-kept = [b"x" * 20_000 for _ in range(1000)][::50]
-before = psutil.Process().memory_info().rss
-release_free_memory()
-print(before - psutil.Process().memory_info().rss)
-"""
-
-
-@pytest.mark.skipif(platform.libc_ver()[0] != "glibc", reason="only glibc is tuned")
-def test_memory_between_blocks_in_use_is_released():
-    assert int(subprocess.check_output([sys.executable, "-c", FREE_BETWEEN_BLOCKS])) > 10 << 20
-
-
-def test_releasing_memory_does_not_fail_in_a_python_without_ctypes():
-    result = subprocess.run([sys.executable, "-c", "import sys; sys.modules['_ctypes'] = None" + FREE_BETWEEN_BLOCKS])
+def test_limiting_memory_does_not_fail_in_a_python_without_ctypes():
+    result = subprocess.run([sys.executable, "-c", "import sys; sys.modules['_ctypes'] = None" + READ_A_SEGMENT])
     assert result.returncode == 0
