@@ -57,6 +57,7 @@ class Home:
             assert message.startswith(f"Caveau on pi {text}")
             assert message.endswith(f"Dashboard: http://127.0.0.1:{self.port}/ui/")
         assert SECRET not in self.run.log + self.run.out
+        return message
 
 
 @pytest.fixture
@@ -90,9 +91,14 @@ def test_a_single_server_cannot_write_to_any_file(home):
     before = resource.prlimit(home.run.process.pid, resource.RLIMIT_FSIZE, (0, resource.RLIM_INFINITY))
     with pytest.raises(hvac.exceptions.VaultError):
         home.client.write("kv/a", value="1")
-    home.expect("has a problem: this node has stopped writing. Fix the cause, such as a full disk.")
+    # The problem depends on whether the node stopped during a commit, or just before one.
+    problem, advice = home.expect("has a problem: ").split(": ", 1)[1].split(". ", 1)
+    assert problem in ("this node has stopped writing", "writes are failing")
+    assert advice.startswith(("Fix the cause, such as a full disk.", "Check that the disk has free space"))
     resource.prlimit(home.run.process.pid, resource.RLIMIT_FSIZE, before)
-    home.expect("no longer has this problem: this node has stopped writing.")
+    if problem == "writes are failing":  # only a successful commit ends it
+        until(lambda: home.client.write("kv/a", value="1"), ignoring=hvac.exceptions.VaultError)
+    home.expect(f"no longer has this problem: {problem}.")
 
 
 def test_a_page_is_damaged(home):
