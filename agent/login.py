@@ -77,8 +77,6 @@ class Login:
         """Stay logged in until ``stop``. Raises LoginFailed."""
         while not self._stopped.is_set():
             if (token := self._log_in()) is not None:
-                if not token.wrapped:
-                    self._on_token(token.text)
                 self._maintain_token(token)
 
     def _pause(self, seconds: float) -> None:
@@ -139,13 +137,16 @@ class Login:
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
 
     def _maintain_token(self, token: Token) -> None:
-        """Keep renewing a token and write it to the sinks. Returns when a new login is needed or the agent stops."""
+        """Publish a token and keep renewing it. Returns when a new login is needed or the agent stops."""
+        received = self._clock()  # Read first, because the TTL also runs while a slow sink is written.
+        if not token.wrapped:
+            self._on_token(token.text)
         unwritten = self._write_sinks(self._sinks, token.text)
         client = self._method.client(self._client).with_settings(token=token.text)
         check = self._method.check_seconds if self._config.enable_reauth_on_new_credentials else 0.0
         now = self._clock()
         next_plan = (
-            plan_renewal(now, token.ttl, token.ttl, token.renewable)
+            plan_renewal(received, token.ttl, token.ttl, token.renewable)
             if token.ttl
             else RenewalPlan(_MAX_WAIT_SECONDS + now, False, 0)
         )

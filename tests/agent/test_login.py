@@ -21,6 +21,7 @@ from caveau.agent import run as agent_run
 from caveau.agent.load import load
 from caveau.agent.login import Login
 from caveau.agent.run import Agent
+from caveau.agent.sinks import Sink
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token
 from caveau.tests.cli.stub import StubResponse, serving
@@ -92,6 +93,24 @@ def test_a_token_that_expired_during_a_clock_jump_is_replaced(
         role.write("auth/token/revoke", {"token": first})
         advance_system_clock(monkeypatch)
         until(lambda: home.read("token") != first)
+
+
+def test_a_token_that_expired_while_its_sink_was_written_is_replaced(
+    role: Server, home: Home, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    write, written = Sink.write, []
+
+    def write_during_a_clock_jump(sink, client, token):
+        write(sink, client, token)
+        if not written:
+            role.write("auth/token/revoke", {"token": token})
+            advance_system_clock(monkeypatch)
+        written.append(token)
+
+    monkeypatch.setattr(Sink, "write", write_during_a_clock_jump)
+    with home.agent(make_config(role)):
+        until(lambda: written and home.read("token") != written[0])
+        assert lookup_token(role, home.read("token"))
 
 
 def test_an_agent_waits_for_a_sealed_server(role: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
