@@ -23,7 +23,7 @@ RELEASES = {
     "a2eddce7": "a2eddce7b209f8fa7945a74a077eccfefba439bb",
     "2f141d94": "2f141d94607503d6a57241370834d56406edcb18",
     "57e5862c": "57e5862cee1e5a216ed8041277271af1ba585ee0",
-    "0355749b": "0355749b7276df90a1f43815b08ef702460dfb2f",
+    "0a7b2df2": "0a7b2df20debb0ef23739877763eac904931c621",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES
