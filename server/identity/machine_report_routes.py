@@ -9,8 +9,9 @@ from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, PermissionDenied
+from ...framework.errors import InvalidRequest, PermissionDenied, existing
 from ...framework.toolkit.intact_reads import IntactView
+from ...framework.toolkit.kv_backend import KvBackend
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..mounts.mounts import Router
@@ -59,7 +60,10 @@ class MachineReportRoutes(RouteGroup):
                 elif (times := await reports.version_times(path)) is not None:
                     revisions[path] = _revision(times)
 
-        report = await reports.stored.get(IntactView(view), alias_id) or MachineReport(req.caller.meta["role_name"])
+        report = await reports.stored.get(IntactView(view), alias_id)
+        if report is None:  # A machine that has lost its access must still be able to report that.
+            self._require_access(req)
+            report = MachineReport(req.caller.meta["role_name"])
         previous = report.hosts[p.host]["projects"] if p.host in report.hosts else {}
         for name, project in projects.items():
             if project["failure"]:
@@ -75,6 +79,12 @@ class MachineReportRoutes(RouteGroup):
             reports.stored.put(view, alias_id, report)
         reports.record_contact(alias_id, report, p.host, now)
         return {"revisions": revisions}
+
+    def _require_access(self, req: CoreRequest) -> None:
+        """Raise PermissionDenied for a token with nothing to deliver, whose reports could only cause false alarms."""
+        points = (mount.point for mount in self.router if isinstance(mount.engine, KvBackend))
+        if not any(map(existing(req.acl).grants_under, points)):
+            raise PermissionDenied(hint="Only a machine with access to a KV mount can begin to send reports.")
 
     async def _alias_id(self, req: CoreRequest) -> str:
         """Return the ID of the alias with which the caller has logged in. Raises PermissionDenied."""

@@ -203,6 +203,9 @@ class MachineRoutes(MachineGroup):
         if p.revoke:
             await _destroy_secret_ids(req, machine)
             revoked = await self._revoke(req, machine, includes_current=True)
+            view, stored = self.identity.view(req), self.machine_reports.stored
+            if machine.entity and (report := await stored.get(IntactView(view), machine.alias_id)):
+                stored.put(view, machine.alias_id, replace(report, hosts={}))  # A stolen host may have filled it.
         else:
             forbid_revocation_quota(req.logical_request)
         if machine.role["secret_id_ttl"] or machine.role["secret_id_num_uses"]:

@@ -232,3 +232,20 @@ async def test_a_report_is_deleted_with_its_machine(server, token, removal):
     await server.call(*removal)
     assert not await problems(server)
     assert not await stored_reports(server)
+
+
+async def test_the_reports_of_a_stolen_host_do_not_block_its_successor(server, token):
+    for number in range(32):
+        await report(server, token, {}, str(number))
+    await server.call("update", f"{NAS}/tune", {"notify": False})
+    code = await server.call("update", f"{NAS}/join-code", {"revoke": True})
+    await report(server, await session(server, await redeem(server, code)), {APP: 1})
+    machine = await show(server)
+    assert ([host["name"] for host in machine["hosts"]], machine["notify"]) == (["root@nas"], False)
+
+
+async def test_a_machine_that_never_had_access_cannot_report(server):
+    token = await session(server, await redeem(server, await add(server, grants={})))
+    with pytest.raises(PermissionDenied):
+        await report(server, token, {APP: 1}, failure="denied")
+    assert not await stored_reports(server)
