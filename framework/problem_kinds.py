@@ -142,8 +142,9 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
     ),
     "reviewer_token": ProblemKind(
-        "The reviewer token for Kubernetes logins expires",
-        "Write the configuration again, with the token from a Secret of the type kubernetes.io/service-account-token.",
+        "The reviewer token for Kubernetes logins expires or is rejected",
+        "Write the configuration again, with the token from a Secret of the type kubernetes.io/service-account-token. "
+        "Its account needs the ClusterRole system:auth-delegator.",
         ends_with_role=True,
     ),
     "rotation_missed": ProblemKind(

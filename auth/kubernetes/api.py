@@ -10,6 +10,7 @@ from ...framework.clients.json_api import ApiError
 from ...framework.clients.kubernetes_api import ApiServer, path_of
 from ...framework.clock import Clock
 from ...framework.errors import LoginRefused, ServiceUnreachable
+from ...framework.problems import Job
 from .config import REVIEW, REVIEWS_PATH, Config
 from .tokens import ServiceAccount
 
@@ -29,9 +30,13 @@ class AccountDeleted(LoginRefused):
 class TokenReviewer(ApiServer):
     """An API server client for logins. Its methods raise ServiceUnreachable if the API server is unavailable."""
 
-    def __init__(self, config: Config, clock: Clock, *, server_credentials: bool) -> None:
-        """Create the client. See ``Context`` for ``server_credentials``."""
+    def __init__(self, config: Config, clock: Clock, rejection: Job, *, server_credentials: bool) -> None:
+        """``rejection`` fails while the API server rejects the reviewer token.
+
+        See ``Context`` for ``server_credentials``.
+        """
         super().__init__(config, config.token_reviewer_jwt, clock, server_credentials=server_credentials)
+        self._rejection = rejection
 
     async def review(self, token: str, account: ServiceAccount, audience: str) -> None:
         """Raise LoginRefused unless a TokenReview confirms that the token is valid and belongs to ``account``."""
@@ -39,6 +44,7 @@ class TokenReviewer(ApiServer):
         if audiences := [audience] if audience else list(account.audiences):
             spec["audiences"] = audiences
         response = await self._call_api("POST", REVIEWS_PATH, token, REVIEW | {"spec": spec})
+        self._rejection.clear()
         status = response.get("status")
         if not isinstance(status, dict) or status.get("authenticated") is not True:
             reason = status.get("error") if isinstance(status, dict) else ""
@@ -96,6 +102,11 @@ class TokenReviewer(ApiServer):
             return await self.request(method, path, body, other_token=client_token)
         except ApiError as error:
             hint = ""
+            # The verdict on the client's token is in a successful response, so a client cannot cause this problem.
+            if self.has_token and (
+                error.upstream_status == 401 or (error.upstream_status, path) == (403, REVIEWS_PATH)
+            ):
+                self._rejection.fail("the reviewer token is rejected, so no pod can log in", error)
             if error.upstream_status == 401 and not self.has_token:
                 hint = (
                     "; set token_reviewer_jwt, because a client's token can call the API server only if that "

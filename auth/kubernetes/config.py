@@ -14,6 +14,7 @@ from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, StorageDamaged
 from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.messages import Advice, Trial
+from ...framework.problems import Job
 from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import View
@@ -79,6 +80,10 @@ class ConfigRoutes(ReadableConfig[Config]):
         super().__init__(context)
         self.reviewer_expiry = ReviewerExpiry(context)
 
+    @property
+    def reviewer_rejection(self) -> Job:
+        return self.context.job("login", "reviewer_token")
+
     async def setup(self, storage: View) -> None:
         await super().setup(storage)
         with suppress(StorageDamaged):  # The mount must start, so that the configuration can be written again.
@@ -95,6 +100,7 @@ class ConfigRoutes(ReadableConfig[Config]):
         req.storage.put(KEY, config.dump())
         warnings = [_ISSUER_WARNING] if config.issuer and config.disable_iss_validation else []
         self.reviewer_expiry.watch(config.token_reviewer_jwt)
+        self.reviewer_rejection.clear()
         if times := validity(config.token_reviewer_jwt):
             warnings.append(Advice(f"token_reviewer_jwt expires at {rfc3339(times[1])}, and then no pod can log in"))
         if config.kubernetes_ca_cert and not certificates_in(config.kubernetes_ca_cert):

@@ -110,7 +110,9 @@ class Kubernetes(Roles):
         if self._reviewer is None or self._reviewer.cluster != config:
             old, self._reviewer = (
                 self._reviewer,
-                TokenReviewer(config, self.clock, server_credentials=self.context.server_credentials),
+                TokenReviewer(
+                    config, self.clock, self.reviewer_rejection, server_credentials=self.context.server_credentials
+                ),
             )
             if old is not None:
                 await old.close()

@@ -88,6 +88,27 @@ async def test_the_reason_for_a_denial_is_only_logged(server, api, caplog, names
     assert reason in caplog.text
 
 
+async def test_a_rejected_reviewer_token_is_a_problem_until_it_works_or_is_replaced(server, api, monkeypatch):
+    async def problems_after_denial(token):
+        with pytest.raises(PermissionDenied):
+            await login(server, token)
+        return server.core.problems.current()
+
+    valid, forged = api.token("shop", "web"), api.token("shop", "web", key=OTHER_RSA)
+    assert not await problems_after_denial(forged)
+    reviewer = api.token("kube-system", "reviewer")
+    config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "token_reviewer_jwt": reviewer}
+    await server.call("update", MOUNT + "config", config)
+    assert not await problems_after_denial(forged)
+    for remedy in (lambda: login(server, valid), lambda: server.call("update", MOUNT + "config", config)):
+        with monkeypatch.context() as patch:
+            patch.setattr(api, "key", OTHER_RSA)
+            (problem,) = await problems_after_denial(valid)
+        assert "no pod can log in: the API server returned 401" in problem.cause
+        await remedy()
+        assert not server.core.problems.current()
+
+
 async def test_a_reviewer_token_is_a_problem_before_it_expires(server, api, monkeypatch):
     async def configure(token):
         config = {"kubernetes_host": api.address, "kubernetes_ca_cert": api.ca, "token_reviewer_jwt": token}
