@@ -24,7 +24,7 @@ from .identity_output import (
     report_sections,
 )
 from .machine_join import JOIN, is_unprotected, sync_advice
-from .machine_manifests import SERVER_ADDRESS, print_manifests
+from .machine_manifests import SERVER_ADDRESS, UNIQUE_NAMES, print_manifests
 
 _PATH = "identity/machine"
 _HOST_MOUNT = {"mount": "approle"}
@@ -241,7 +241,8 @@ MACHINE = Group(
             'necessary. To change its access later, use "caveau grant" with -user=machine-NAME.\n\n'
             "    $ caveau machine add nas -read=secret/immich -read=secret/common/\n\n"
             "For a Kubernetes service account, it prints manifests for the External Secrets Operator instead:\n\n"
-            "    $ caveau machine add web -service-account=shop/web -read=secret/web | kubectl apply -f -",
+            "    $ caveau machine add web -service-account=shop/web -read=secret/web -unique-names |\n"
+            "        kubectl apply -f -",
             summary="Add a machine",
             usage="[options] NAME",
             arity=ONE,
@@ -256,6 +257,7 @@ MACHINE = Group(
                 SERVER_ADDRESS,
                 Flag("service-account", "string", "Kubernetes service account, as NAMESPACE/NAME, in place of a host."),
                 _TTL,
+                UNIQUE_NAMES,
             ),
         ),
         JOIN,
@@ -270,14 +272,14 @@ MACHINE = Group(
             "manifests",
             manifests,
             "Prints the manifests of a service account again, for example after a new grant. They contain the CA that\n"
-            "this command trusts.\n\n    $ caveau machine manifests web | kubectl apply -f -",
+            "this command trusts.\n\n    $ caveau machine manifests web -unique-names | kubectl apply -f -",
             summary="Print the manifests of a service account",
             usage="[options] NAME",
             arity=ONE,
             formats=True,
             field=True,
             mixes_flags=True,
-            flags=(_MOUNT, SERVER_ADDRESS),
+            flags=(_MOUNT, SERVER_ADDRESS, UNIQUE_NAMES),
         ),
         Command(
             "new-code",

@@ -32,7 +32,11 @@ def tasks(client: Client) -> list[str]:
     hosts = _format(machine["name"] for machine in machines if not machine["service_account"])
     accounts = _format(machine["name"] for machine in machines if machine["service_account"])
     steps = [f"These machines must join again: {hosts}. {_REMEDY}"] if hosts else []
-    return steps + ([f'Apply the output of "caveau machine manifests NAME" again for: {accounts}.'] if accounts else [])
+    reapply = (
+        f'Apply the output of "caveau machine manifests NAME -unique-names" again for: {accounts}. Omit the flag if '
+        "you have applied them without it."
+    )
+    return steps + ([reapply] if accounts else [])
 
 
 def _format(names: Iterable[str]) -> str:

@@ -13,6 +13,7 @@ from ..access.requests.subrequests import Subrequests
 from ..config.public_address import parse_url
 from . import service_accounts
 from .machine_lookup import MachineGroup, MachineParams
+from .machine_overlaps import other_audience_warnings
 
 _MAX_FOLDER_SECRETS: Final = 200
 
@@ -20,6 +21,9 @@ _MAX_FOLDER_SECRETS: Final = 200
 class ManifestParams(MachineParams):
     address: Annotated[str, Field("URL at which pods reach the server. Defaults to the public address.")] = ""
     ca_cert: Annotated[str, Field("CA of that URL, in PEM. Defaults to the server's own, unless it has a proxy.")] = ""
+    unique_names: Annotated[
+        bool, Field("Name each object caveau.MACHINE.PATH, so that it replaces no other. Recommended.")
+    ] = False
 
 
 class ManifestRoutes(MachineGroup):
@@ -50,7 +54,9 @@ class ManifestRoutes(MachineGroup):
         own_ca = (await self.server_ca()).for_code(address, "", req.logical_request.headers)
         ca_pem = p.ca_cert or (own_ca.chain.decode() if own_ca.marker else "")
         server = service_accounts.connection(address, ca_pem, req.namespace.path)
+        auth_path = machine.mount.entry.path
+        prefix = service_accounts.unique_prefix(machine.name, auth_path, req.namespace.path) if p.unique_names else ""
         data, omitted = await asyncio.to_thread(
-            service_accounts.manifests, machine.name, machine.mount.entry.path, machine.service_account, server, secrets
+            service_accounts.manifests, machine.name, auth_path, machine.service_account, server, secrets, prefix
         )
-        return Response(data, warnings=warnings + omitted)
+        return Response(data, warnings=warnings + omitted + await other_audience_warnings(req, machine))

@@ -34,6 +34,7 @@ from .credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from .issued_join_codes import IssuedJoinCodes
 from .join_codes import encode_join_code
 from .machine_lookup import Machine, MachineGroup, MachineParams
+from .machine_overlaps import namesake_warnings, shared_secret_warnings
 from .machine_reports import MachineReport, MachineReports
 from .offboarding import readable_secrets
 from .records import Entity
@@ -103,7 +104,11 @@ class MachineRoutes(MachineGroup):
             self._mount(p.chosen_mount, "kubernetes" if p.service_account else "approle"),
             Subrequests(req),
         )
-        remedy = f'run "caveau machine manifests {p.name}"' if p.service_account else "create a new join code for it"
+        remedy = (
+            f'run "caveau machine manifests {p.name} -unique-names"'
+            if p.service_account
+            else "create a new join code for it"
+        )
         role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
         for path, problem in (
             (
@@ -229,6 +234,11 @@ class MachineRoutes(MachineGroup):
         # The secrets are listed outside this transaction, where the role and the alias still exist.
         response = await self._revoke(req, machine, includes_current=is_shared)
         response.data |= {"name": machine.name, "not_revoked": [], "revoked_leases": 0}
+        response.warnings = [
+            *await namesake_warnings(req, machine, self._mounts()),
+            *await shared_secret_warnings(req, machine, self.router),
+            *response.warnings,
+        ]
         if entity is None:
             return response
         await subrequests.send("delete", f"identity/entity-alias/id/{machine.alias_id}")

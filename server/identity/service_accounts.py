@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 import re
 from base64 import b64encode
 from collections import Counter
@@ -9,6 +10,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from ...framework.errors import InvalidRequest
+from ...framework.formats.globs import matches
 
 _AUDIENCE: Final = "caveau"  # so that no token that a pod sends to another service can log in
 _ACCOUNT_PATTERN: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
@@ -46,6 +48,26 @@ def account_of(role: Mapping[str, Any]) -> str:
     return account if is_machine and is_single and not role["token_policies"] else ""
 
 
+def may_admit(role: Mapping[str, Any], account: str) -> bool:
+    """Return whether the account may be able to log in with a role. Only the cluster can evaluate a selector."""
+    namespace, _, name = account.partition("/")
+    return matches(name, tuple(role["bound_service_account_names"])) and (
+        matches(namespace, tuple(role["bound_service_account_namespaces"] or ()))
+        or bool(role["bound_service_account_namespace_selector"])
+    )
+
+
+def unique_prefix(role: str, auth_path: str, namespace: str) -> str:
+    """Return the start of the names that only this machine's objects have. ``namespace`` is the one in Caveau.
+
+    Dots separate the parts, because "web" with "api/db" and "web-api" with "db" would have the same name with hyphens.
+    """
+    if (role, auth_path, namespace) != (object_name(role), "kubernetes/", ""):
+        digest = hashlib.sha256(f"{namespace}auth/{auth_path}role/{role}".encode()).hexdigest()
+        role = object_name(f"{role}-{digest[:8]}")
+    return f"caveau.{role}."
+
+
 def connection(address: str, ca_pem: str, namespace: str) -> dict[str, str]:
     """Return how a SecretStore reaches the server. Only certificates are copied, because a file may also have a key."""
     certificates = "".join(f"{pem}\n" for pem in _CERTIFICATE_PATTERN.findall(ca_pem))
@@ -56,10 +78,10 @@ def connection(address: str, ca_pem: str, namespace: str) -> dict[str, str]:
 
 
 def manifests(
-    role: str, auth_path: str, account: str, server: Mapping[str, str], secrets: Sequence[KvSecret]
+    role: str, auth_path: str, account: str, server: Mapping[str, str], secrets: Sequence[KvSecret], prefix: str
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the response data and warnings. There is a SecretStore for each mount, and an ExternalSecret for each
-    secret.
+    secret. Without a ``prefix``, they have the names on which the scripts and pods of 0.7.0 rely.
 
     The ServiceAccount is not among them, because ``kubectl apply`` would remove the fields of an existing one.
     """
@@ -69,12 +91,12 @@ def manifests(
     reference = {"name": account_name, "audiences": [_AUDIENCE]}
     auth = {"kubernetes": {"mountPath": auth_path.rstrip("/"), "role": role, "serviceAccountRef": reference}}
     specs, targets, warnings = dict[tuple[str, str], dict[str, Any]](), dict[str, str](), list[str]()
-    counts = Counter(_object_name(secret.name) for secret in secrets)
+    counts = Counter(object_name(secret.name, prefix) for secret in secrets)
     for point, name, data_path in secrets:
-        store, target = _object_name(f"caveau-{role}-{point}"), _object_name(name)
+        store, target = object_name(point if prefix else f"caveau-{role}-{point}", prefix), object_name(name, prefix)
         vault = {**server, "path": point[:-1], "version": "v1" if data_path == name else "v2", "auth": auth}
         spec = {"provider": {"vault": vault}}
-        if specs.setdefault(("SecretStore", store), spec) != spec or counts[target] > 1 or not target:
+        if specs.setdefault(("SecretStore", store), spec) != spec or counts[target] > 1 or not object_name(name):
             warnings.append(f"{point}{name} is omitted, because it would have no unique name in Kubernetes. Rename it.")
             continue
         key = point + data_path if name.startswith(point) else name  # The operator strips a leading mount path.
@@ -100,8 +122,9 @@ def manifests(
 
     Dumper.add_implicit_resolver("tag:yaml.org,2002:float", re.compile(r"[-+.0-9].*|[ynYN]$"), None)
     text = yaml.dump_all(documents, Dumper=Dumper, explicit_start=True, sort_keys=False)
-    return {"manifests": text, "secrets": targets, "service_account": account}, warnings
+    return {"manifests": text, "secrets": targets, "service_account": account, "unique_names": bool(prefix)}, warnings
 
 
-def _object_name(text: str) -> str:
-    return re.sub(r"[^a-z0-9]+", "-", text.lower())[:_MAX_NAME_LENGTH].strip("-")
+def object_name(text: str, prefix: str = "") -> str:
+    name = re.sub(r"[^a-z0-9]+", "-", text.lower())[: _MAX_NAME_LENGTH - len(prefix)].strip("-")
+    return (prefix + name).rstrip(".")

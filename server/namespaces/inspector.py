@@ -16,6 +16,7 @@ from ..access.policy.policies import normalize_policy_names
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
+from ..identity import service_accounts
 from ..identity.records import Entity, Group, Profile
 from ..mounts.canonical import resolve, resolve_any, resolve_by_route
 from ..mounts.layout import Namespace
@@ -132,6 +133,16 @@ class Inspector:
         """Return the role ID of an AppRole, which is the name of its alias."""
         response = await self._auth_mount(mount).call_engine(self._store, "read", f"role/{name}/role-id")
         return str(response.data["role_id"])
+
+    async def has_only_machine_roles(self, mount: MountInfo, account: str) -> bool:
+        """Return whether a Kubernetes service account is a machine that no other kind of role admits."""
+        accounts, yielder = set[str](), CooperativeYield()
+        for name in await self.role_names(mount, "role"):
+            role = (await self._auth_mount(mount).call_engine(self._store, "read", f"role/{name}")).data
+            if service_accounts.may_admit(role, account):
+                accounts.add(service_accounts.account_of(role))
+            await yielder.maybe_yield()
+        return accounts == {account}
 
     async def templated_rules(self, names: tuple[str, ...]) -> list[tuple[str, Rule]]:
         """Return the rules of these policies that have identity templates, each with the name of its policy."""

@@ -15,6 +15,7 @@ from ...framework.errors import (
     InvalidRequest,
     NotFound,
     PermissionDenied,
+    StorageDamaged,
     UnsupportedOperation,
     UnsupportedPath,
     existing,
@@ -165,7 +166,7 @@ class EntityAccess:
                 continue
             if (policies := await _account_policies(inspector, req, mount, alias.name)) is not None:
                 policy_sets.add(policies)
-            if mount.entry.type == "approle":
+            if mount.entry.type in ("approle", "kubernetes"):
                 if policies is None or await _unevaluated_rules(inspector, policies, mount, profile):
                     uncertain.add(mount.point)
             elif mount.entry.type != "userpass":  # The alias does not say which roles or groups a login has used.
@@ -194,7 +195,7 @@ class EntityAccess:
 async def _account_policies(
     inspector: Inspector, req: CoreRequest, mount: MountInfo, alias_name: str
 ) -> tuple[str, ...] | None:
-    """Return the policies of the user or AppRole that logs in with this alias, or None if there is none."""
+    """Return the policies of the user or machine that logs in with this alias, or None if there is none."""
     # An alias can have a name that no user can have, such as "a/password" or a very long one.
     with suppress(NotFound, InvalidRequest, UnsupportedPath, UnsupportedOperation):
         if mount.entry.type == "approle":
@@ -203,6 +204,9 @@ async def _account_policies(
                 if canonical(await inspector.approle_id(mount, name)) == canonical(alias_name):
                     return await inspector.role_policies(mount, f"role/{name}", req)
                 await yielder.maybe_yield()
+        elif mount.entry.type == "kubernetes" and not mount.entry.registered:
+            with suppress(StorageDamaged):  # A damaged role must not prevent the removal of another.
+                return ("default",) if await inspector.has_only_machine_roles(mount, alias_name) else None
         elif "users" in _role_folders(mount):
             return await inspector.role_policies(mount, f"users/{alias_name}", req)
     return None

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from base64 import b64decode
 
@@ -113,3 +114,52 @@ async def test_requests_that_do_not_fit_the_machine_are_rejected(server):
         await server.call("update", f"{WEB}/remove", {"mount": "approle"})
     with pytest.raises(PermissionDenied):
         await server.call("update", f"{WEB}/manifests", token=await token_without(server, "sys/grants/*"))
+
+
+async def test_unique_names_are_valid_and_differ_between_machines(server):
+    objects = []
+    for number, name in enumerate(("web", "web-api", "web.api", "web_api", "_")):
+        await add(server, "kv/db", "kv/api/db", f"kv/{'x' * 250}", name=name, account=f"shop/{number}")
+        response = await server.call("update", f"identity/machine/{name}/manifests", {"unique_names": True})
+        store, *secrets = yaml.safe_load_all(response.data["manifests"])
+        for secret in secrets:
+            assert secret["spec"]["target"]["name"] == secret["metadata"]["name"]
+            assert secret["spec"]["secretStoreRef"]["name"] == store["metadata"]["name"]
+        objects += [item["metadata"]["name"] for item in (store, *secrets)]
+    assert len(set(objects)) == 20
+    assert "caveau.web.api-db" in objects
+    assert all(len(name) <= 253 and re.fullmatch(r"caveau([.-][a-z0-9]+)+", name) for name in objects)
+
+
+async def test_a_removal_names_the_machines_that_may_share_an_external_secret(server):
+    await add(server, "kv-v2/shop/db")
+    for name, path in {"folder": "kv-v2/shop/", "same": "kv/shop-db", "other": "kv/shop/db2", "gone": "kv/"}.items():
+        await add(server, path, name=name, account=f"shop/{name}")
+    await server.call("delete", "identity/entity/name/machine-gone")
+    await add(server, "kv-v2/shop/db", name="elsewhere", account="blog/web")
+    (warning,) = (await server.call("update", f"{WEB}/remove")).warnings
+    assert warning.endswith("apply them again: folder, same")
+
+
+@pytest.mark.parametrize(
+    ("names", "namespaces", "admits"), [("w*", "*", True), ("*", "blog", False), ("a", "*", False)]
+)
+async def test_another_role_causes_warnings_only_if_it_admits_the_account(server, names, namespaces, admits):
+    await add(server, "kv/a")
+    role = {"bound_service_account_names": names, "bound_service_account_namespaces": namespaces}
+    await server.call("update", "auth/kubernetes/role/wide", role)
+    assert not (await server.call("update", f"{WEB}/manifests")).warnings
+    await server.call("update", "auth/kubernetes/role/wide", {"alias_name_source": "serviceaccount_name"})
+    for action, text in (("manifests", "role wide also get"), ("remove", "may be incomplete")):
+        warnings = (await server.call("update", f"{WEB}/{action}")).warnings
+        assert [text in warning for warning in warnings] == [True] * admits
+
+
+@pytest.mark.parametrize("is_machine", [True, False])
+async def test_a_removal_names_another_machine_with_the_same_name(server, is_machine):
+    await add(server)
+    await server.call("update", "auth/kubernetes/role/web", {} if is_machine else {"audience": "other"})
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", "auth/approle/role/web")
+    warnings = (await server.call("update", f"{WEB}/remove")).warnings
+    assert ("caveau machine remove web -mount=kubernetes" in warnings[0]) == is_machine
