@@ -300,10 +300,9 @@ class RootKey:
         Return whether to call ``rewrap``, because a seal was added or removed or has a newer key. The server stays
         unsealed while seals are unreachable.
         """
-        if (
-            isinstance(self.seal, ShamirSeal)
-            or self._clock.monotonic() - self._last_healthy <= _HEALTH_CHECK_INTERVAL_SECONDS
-        ):
+        # A standby cannot rewrap, so it must find the new key again as soon as it becomes active.
+        is_recent = self._clock.monotonic() - self._last_healthy <= _HEALTH_CHECK_INTERVAL_SECONDS
+        if isinstance(self.seal, ShamirSeal) or (is_recent and self._fully_wrapped):
             return False
         status = await self.seal.check_health(await self._wrapped_root_key())
         for name, reason in status.failures.items():

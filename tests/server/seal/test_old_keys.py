@@ -51,10 +51,13 @@ async def test_a_rekey_locks_out_the_old_shares():
     await assert_locked_out(node, ShamirSeal(bytes.fromhex(key)))
 
 
-async def test_a_new_auto_unseal_key_locks_out_the_old_one():
+@pytest.mark.parametrize("starts_as_standby", [False, True])
+async def test_a_new_auto_unseal_key_locks_out_the_old_one(starts_as_standby):
     old, _ = await start(static_seal("a"))
     node = Node(old.store, static_seal("b", previous_key_id="a", previous_key="61" * 32))
     await node.core.auto_unseal()
+    if starts_as_standby:
+        await node.core.maintain(writes=False)
     await node.core.maintain()
     await assert_locked_out(node, old.core.mechanism)
 
