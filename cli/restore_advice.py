@@ -13,4 +13,5 @@ the host, as the user and with the flags of each job:
 
     (umask 077; caveau exec -secret=PATH -- env >saved.txt)
 
+On Kubernetes, save newer Secrets too, because their operator reverts them.
 Afterwards, store the newer values again with "caveau kv put" or "kv import"."""

@@ -57,6 +57,11 @@ seal:
   # Let the chart create this Secret, as NAME-keys. If null, a new installation does so if it also creates the
   # certificate or has setup.enabled, and an upgrade changes nothing.
   generate: null
+  # The ID under which the data refers to the key; "chart" if empty. Change it only to replace the key: see docs/helm.md.
+  keyId: ""
+  # While you replace the key: the Secret and the keyId of the old one.
+  previousSecretName: ""
+  previousKeyId: ""
   # With several pods, unsealed pods unseal their restarted peers.
   peer: false
 
@@ -85,7 +90,10 @@ ingress:
   host: ""
   # Secret with the certificate that the ingress presents.
   tlsSecretName: ""
-  # Tell the controller how to reach the server, such as
+  # Create a ServersTransport, with which Traefik verifies the server. If null, a new Ingress gets one if the cluster has
+  # Traefik and the chart creates the certificate.
+  traefik: null
+  # Tell another controller how to reach the server, such as
   # nginx.ingress.kubernetes.io/backend-protocol: HTTPS
   annotations: {}
 

@@ -136,6 +136,7 @@ def test_immutable_statefulset_fields_are_unchanged():
         "app.kubernetes.io/instance": "caveau",
     }
     assert workload["volumeClaimTemplates"] == [{
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim",  # The API server adds these, and Argo CD compares them.
         "metadata": {"name": "data"},
         "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "10Gi"}}},
     }]  # fmt: skip
@@ -463,3 +464,14 @@ def test_common_labels_give_the_hook_no_sidecar():
     (job,) = [manifest for manifest in objects.values() if manifest["kind"] == "Job"]
     labels = job["spec"]["template"]["metadata"]["labels"]
     assert (labels["sidecar.istio.io/inject"], labels["team"]) == ("false", "shop")
+
+
+@pytest.mark.parametrize("values", [SETUP, SETUP | {"seal": {"generate": True}}])
+def test_an_upgrade_after_a_failed_hook_installs_the_same_server(values):
+    assert render(values, upgrade=True) == render(values)
+
+
+@pytest.mark.parametrize("seal", [{"secretName": "new"}, {"keyId": 2}, {"secretName": "old", "keyId": 2}])
+def test_a_key_is_replaced_only_by_another_secret_with_another_id(seal):
+    with pytest.raises(HelmError, match="needs a new Secret"):
+        render({"seal": seal | {"previousSecretName": "old"}})

@@ -311,6 +311,16 @@ def test_the_setup_waits_for_a_snapshot_or_a_fresh_start_after_a_loss(cluster, a
     assert "lost_writes" not in str(cluster.ask(port, "GET", "sys/problems", token=token)[1]["data"])
 
 
+def test_a_new_unseal_key_replaces_the_generated_one(cluster):
+    cluster.install(render(SETUP))
+    (port,), token = cluster.ports, cluster.log_in()
+    cluster.secrets["new"] = {"unseal.key": b"ab" * 32}
+    for previous in ("caveau-keys", ""):
+        seal = {"secretName": "new", "keyId": 2, "previousSecretName": previous}
+        cluster.replace_pod(render(SETUP | {"seal": seal}), loses_data=False)
+        cluster.until(lambda: cluster.ask(port, "GET", "sys/key-status", token=token)[1].get("term") == 2)
+
+
 def test_the_setup_of_three_pods_creates_one_cluster(cluster):
     cluster.install(render(SETUP | {"replicas": 3}))
     token = cluster.log_in()

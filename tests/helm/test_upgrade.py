@@ -65,3 +65,28 @@ def test_an_upgrade_neither_opens_nor_closes_key_share_operations(cluster, helm,
     # Like the configuration of an older release, this one lacks the chart's own setting.
     assert setting_after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
     assert setting_after("upgrade") is None
+
+
+def test_an_upgrade_that_needs_other_volumes_changes_nothing(cluster, helm, capfd):
+    path = "/api/v1/namespaces/test/configmaps/volumes-caveau"
+    helm("install", "volumes")
+    before = cluster("GET", path)
+    with pytest.raises(subprocess.CalledProcessError):
+        helm("upgrade", "volumes", "--set=setup.enabled=true")
+    assert "delete statefulset volumes-caveau" in capfd.readouterr().err
+    assert cluster("GET", path) == before
+
+
+def test_an_upgrade_stops_most_pods_only_after_they_have_left_the_cluster(cluster, helm, capfd):
+    pods = "/api/v1/namespaces/test/pods"
+    helm("install", "three", "--set=replicas=3")
+    spec = {"serviceAccountName": "three-caveau", "containers": [{"name": "caveau", "image": "caveau"}]}
+    pod = cluster(
+        "POST", pods, {"metadata": {"name": "three-caveau-2", "labels": {"vault-sealed": "false"}}, "spec": spec}
+    )
+    with pytest.raises(subprocess.CalledProcessError):
+        helm("upgrade", "three", "--set=replicas=1")
+    assert "remove-peer' for: three-caveau-2" in capfd.readouterr().err
+    pod["metadata"]["labels"]["vault-sealed"] = "true"
+    cluster("PUT", f"{pods}/three-caveau-2", pod)
+    helm("upgrade", "three", "--set=replicas=1")

@@ -7,7 +7,7 @@ silently.
 {{- $config := include "caveau.baseConfig" . -}}
 {{- $marker := "# Set by the chart: see the value unauthenticatedAccess." -}}
 {{- $existing := lookup "v1" "ConfigMap" (include "caveau.namespace" .) (include "caveau.fullname" .) -}}
-{{- $managed := or .Release.IsInstall (contains $marker (dig "data" "caveau.hcl" "" $existing)) -}}
+{{- $managed := or (include "caveau.isNew" .) (contains $marker (dig "data" "caveau.hcl" "" $existing)) -}}
 {{- $chosen := kindIs "slice" .Values.unauthenticatedAccess -}}
 {{- $access := toJson (default list .Values.unauthenticatedAccess) -}}
 {{- if regexMatch "(?m)^[^#\n]*enable_unauthenticated_access" $config -}}
@@ -79,8 +79,13 @@ service_registration "kubernetes" {}
 {{- if include "caveau.keys" . }}
 
 seal "static" {
-  current_key_id = "chart"
+  current_key_id = {{ include "caveau.keyId" .Values.seal.keyId }}
   current_key    = "file:///run/caveau/unseal.key"
+  {{- if .Values.seal.previousSecretName }}
+
+  previous_key_id = {{ include "caveau.keyId" .Values.seal.previousKeyId }}
+  previous_key    = "file:///run/caveau-previous/unseal.key"
+  {{- end }}
 }
 {{- if include "caveau.setup" . }}
 

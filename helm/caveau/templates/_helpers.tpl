@@ -186,13 +186,18 @@ certificate settings change, because the server could not decrypt its data with 
 */}}
 {{- define "caveau.createsKeys" -}}
 {{- $kept := lookup "v1" "Secret" (include "caveau.namespace" .) (include "caveau.named" (list . "-keys")) -}}
-{{- $new := and .Release.IsInstall (ne (or (include "caveau.createsCertificate" .) (include "caveau.setup" .)) "") -}}
+{{- $new := and (ne (include "caveau.isNew" .) "") (ne (or (include "caveau.createsCertificate" .) (include "caveau.setup" .)) "") -}}
 {{- $generate := ternary (or (ne (len $kept) 0) $new) .Values.seal.generate (kindIs "invalid" .Values.seal.generate) -}}
 {{- if and $generate (has (include "caveau.mode" .) (list "ha" "standalone")) (not .Values.seal.secretName) (not (include "caveau.given" .)) }}true{{ end }}
 {{- end }}
 
 {{- define "caveau.keys" -}}
 {{- if include "caveau.createsKeys" . }}{{ include "caveau.named" (list . "-keys") }}{{ else }}{{ .Values.seal.secretName }}{{ end }}
+{{- end }}
+
+{{/* The quoted ID of an unseal key. The argument is its value, which is empty for the first key. */}}
+{{- define "caveau.keyId" -}}
+{{- default "chart" . | quote }}
 {{- end }}
 
 {{- define "caveau.host" -}}
@@ -262,6 +267,10 @@ httpGet:
 
 {{- define "caveau.check" -}}
 {{- include "caveau.checkSetup" . }}
+{{- include "caveau.checkUpgrade" . }}
+{{- if and .Values.seal.previousSecretName (or (not .Values.seal.secretName) (eq .Values.seal.secretName .Values.seal.previousSecretName) (eq (include "caveau.keyId" .Values.seal.keyId) (include "caveau.keyId" .Values.seal.previousKeyId))) }}
+{{- fail "seal.previousSecretName needs a new Secret in seal.secretName, and a seal.keyId that differs from seal.previousKeyId" }}
+{{- end }}
 {{- if and (eq (include "caveau.scheme" .) "http") (not .Values.tls.enabled) (not .Values.tls.allowClearText) (not .Values.global.tlsDisable) (not (include "caveau.given" .)) (ne (include "caveau.mode" .) "dev") }}
 {{- fail "without TLS tokens and secrets can be read on the way: set tls.allowClearText=true if something else encrypts" }}
 {{- end }}

@@ -103,7 +103,9 @@
 {{/* A per-pod volume claim. Arguments: the root context, the volume's name and its settings. */}}
 {{- define "caveau.claim" -}}
 {{- $volume := index . 2 -}}
-- metadata:
+- apiVersion: v1
+  kind: PersistentVolumeClaim
+  metadata:
     name: {{ index . 1 }}
     {{- with $volume.annotations }}
     annotations:

@@ -6,10 +6,15 @@ port, and whether to include pods that are not ready.
 {{- $root := index . 0 }}
 {{- $service := $root.Values.server.service }}
 {{- $type := default $root.Values.service.type $service.type }}
+{{- $annotations := index . 2 }}
+{{- with include "caveau.transport" $root }}
+{{- $own := include "caveau.yaml" (list $root (default dict $annotations)) | fromYaml }}
+{{- $annotations = merge $own (dict "traefik.ingress.kubernetes.io/service.serverstransport" .) }}
+{{- end }}
 apiVersion: v1
 kind: Service
 metadata:
-  {{- include "caveau.metadata" (list $root (index . 1) (index . 2) (index . 3)) | nindent 2 }}
+  {{- include "caveau.metadata" (list $root (index . 1) $annotations (index . 3)) | nindent 2 }}
 spec:
   type: {{ $type }}
   {{- with $service.clusterIP }}
@@ -58,4 +63,24 @@ The backend service of an ingress or route. Arguments: the root context, and whe
 {{- define "caveau.behind" -}}
 {{- $active := and (eq (include "caveau.mode" (index . 0)) "ha") (eq (toString (index . 1)) "true") -}}
 {{- include "caveau.named" (list (index . 0) (ternary "-active" "" $active)) }}
+{{- end }}
+
+{{/*
+Traefik's name for the chart's ServersTransport, if there is one. Without it, Traefik cannot verify the server, and returns
+500. An existing Ingress gets it only on request, because its owner may have configured Traefik in another way.
+*/}}
+{{- define "caveau.transport" -}}
+{{- $namespace := include "caveau.namespace" . }}
+{{- $name := include "caveau.fullname" . }}
+{{- $reference := printf "%s-%s@kubernetescrd" $namespace (include "caveau.named" (list . "-traefik")) }}
+{{- $wanted := .Values.ingress.traefik }}
+{{- if and (kindIs "invalid" $wanted) (or .Values.ingress.enabled .Values.server.ingress.enabled) (include "caveau.createsCertificate" .) }}
+{{- $class := coalesce .Values.ingress.className .Values.server.ingress.ingressClassName "traefik" }}
+{{- $own := toJson (list .Values.service .Values.server.service) | contains "service.serverstransport" }}
+{{- if and (.Capabilities.APIVersions.Has "traefik.io/v1alpha1/ServersTransport") (contains "traefik" $class) (not $own) }}
+{{- $kept := lookup "v1" "Service" $namespace $name | toJson | contains $reference }}
+{{- $wanted = or $kept (not (lookup "networking.k8s.io/v1" "Ingress" $namespace $name)) }}
+{{- end }}
+{{- end }}
+{{- if and $wanted (include "caveau.certificate" .) }}{{ $reference }}{{ end }}
 {{- end }}

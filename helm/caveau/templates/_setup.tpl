@@ -3,6 +3,16 @@
 {{- if (.Values.setup).enabled }}true{{ end }}
 {{- end }}
 
+{{/* Whether this installs a new server. After a failed hook, Helm counts the next attempt as an upgrade. */}}
+{{- define "caveau.isNew" -}}
+{{- $namespace := include "caveau.namespace" . }}
+{{- $name := include "caveau.fullname" . }}
+{{- if .Release.IsInstall }}true
+{{- else if include "caveau.setup" . }}
+{{- if not (or (lookup "v1" "ConfigMap" $namespace $name) (lookup "apps/v1" "StatefulSet" $namespace $name)) }}true{{ end }}
+{{- end }}
+{{- end }}
+
 {{/* Without the setup, a new pod may start sealed, so the operator decides when to replace each one. */}}
 {{- define "caveau.updateStrategy" -}}
 {{- default (ternary "OnDelete" "RollingUpdate" (empty (include "caveau.setup" .))) .Values.server.updateStrategyType }}

@@ -56,6 +56,8 @@ metadata:
   {{- include "caveau.metadata" (list . (printf "-hook-%.8s" (sha256sum $pod)) $hook nil) | nindent 2 }}
 spec:
   backoffLimit: 2
+  # A Job whose image cannot be pulled would otherwise never fail, and never be deleted.
+  activeDeadlineSeconds: 1800
   ttlSecondsAfterFinished: 600
   template:
     {{- $pod | nindent 4 }}

@@ -37,6 +37,17 @@ spec:
           {{- end }}
     {{- end }}
 {{- end }}
+{{- if include "caveau.transport" . }}
+---
+apiVersion: traefik.io/v1alpha1
+kind: ServersTransport
+metadata:
+  {{- include "caveau.metadata" (list . "-traefik" nil nil) | nindent 2 }}
+spec:
+  serverName: {{ include "caveau.certified" . | quote }}
+  # The successor of this field, rootCAs, is missing from the Traefik of older k3s releases.
+  rootCAsSecrets: [{{ include "caveau.certificate" . | quote }}]
+{{- end }}
 {{- $route := .Values.server.route }}
 {{- if and $route.enabled .Values.global.openshift }}
 ---

@@ -184,6 +184,11 @@ spec:
             - name: seal
               mountPath: /run/caveau
               readOnly: true
+            {{- if .Values.seal.previousSecretName }}
+            - name: previous-seal
+              mountPath: /run/caveau-previous
+              readOnly: true
+            {{- end }}
             {{- end }}
             {{- if $certificate }}
             - name: tls
@@ -224,6 +229,12 @@ spec:
           secret:
             secretName: {{ $keys }}
             defaultMode: 0440
+        {{- with .Values.seal.previousSecretName }}
+        - name: previous-seal
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 0440
+        {{- end }}
         {{- end }}
         {{- if $certificate }}
         - name: tls
