@@ -200,8 +200,10 @@ def test_the_guide_and_the_cli_give_a_service_account_the_same_manifests(page, c
     page.fill("Server address", "https://caveau.example")
     page.click("Show manifests")
     owner = shell | {"VAULT_ADDR": page_server.address, "VAULT_TOKEN": page_server.token}
-    printed = run("caveau machine manifests web -server-address=https://caveau.example 2>notes", tmp_path, owner)
-    assert "name: shop-db" in printed
+    printed = run(
+        "caveau machine manifests web -unique-names -server-address=https://caveau.example 2>notes", tmp_path, owner
+    )
+    assert "name: caveau.web.shop-db" in printed
     assert copy(page, "Manifests").strip() == printed.strip()
     assert "Removed web" in run("caveau machine remove web", tmp_path, owner)
 

@@ -108,7 +108,7 @@ export const fetchManifests = (
   address: string,
   ca: string,
 ): Promise<ApiResponse<{ manifests: string }>> =>
-  apiRequest("POST", `${machinePath(name)}/manifests`, { mount, address, ca_cert: ca });
+  apiRequest("POST", `${machinePath(name)}/manifests`, { mount, address, ca_cert: ca, unique_names: true });
 
 export type NewCodeResponse = ApiResponse<JoinCode & Partial<OffboardReport>>;
 
