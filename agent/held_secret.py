@@ -62,6 +62,7 @@ class HeldSecret:
         if not self.plan.renews:
             self.give_up(NOT_EXTENDED)
             return False
+        requested = clock()
         try:
             if self.token:
                 response = client.with_settings(token=self.token).write("auth/token/renew-self", {}) or {}
@@ -74,7 +75,7 @@ class HeldSecret:
                 return False
             raise
         ttl, renewable = float(response.get("lease_duration") or 0), bool(response.get("renewable"))
-        self.plan = plan_renewal(clock(), ttl, self.first_ttl, renewable, threshold)
+        self.plan = plan_renewal(requested, ttl, self.first_ttl, renewable, threshold)
         if ttl <= 0:
             self.give_up(NOT_EXTENDED)
         return ttl > 0

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Iterable
 from json import dumps
+from math import inf
 from threading import Event
 
 from ..cli.client import APIError, Client, ClientError
@@ -27,7 +28,6 @@ _log = logging.getLogger("caveau.agent.auth")
 
 _SINK_RETRY_SECONDS = 2.0
 _MIN_BACKOFF, _MAX_BACKOFF = 1.0, 300.0
-_MAX_WAIT_SECONDS = 1e6
 _SAVED_TOKEN_KEY = "token"
 
 
@@ -76,8 +76,9 @@ class Login:
     def run(self) -> None:
         """Stay logged in until ``stop``. Raises LoginFailed."""
         while not self._stopped.is_set():
+            requested = self._clock()  # The TTL may already run while the machine is suspended during the request.
             if (token := self._log_in()) is not None:
-                self._maintain_token(token)
+                self._maintain_token(token, requested)
 
     def _pause(self, seconds: float) -> None:
         """Sleep for ``seconds``, but at most ``MAX_SLEEP_SECONDS``, or until another thread wakes the loop."""
@@ -136,27 +137,22 @@ class Login:
             raise NoCredentials("the login requires MFA, or the server returned no token")
         return Token(auth["client_token"], float(auth.get("lease_duration") or 0), bool(auth.get("renewable")))
 
-    def _maintain_token(self, token: Token) -> None:
+    def _maintain_token(self, token: Token, requested: float) -> None:
         """Publish a token and keep renewing it. Returns when a new login is needed or the agent stops."""
-        received = self._clock()  # Read first, because the TTL also runs while a slow sink is written.
         if not token.wrapped:
             self._on_token(token.text)
         unwritten = self._write_sinks(self._sinks, token.text)
         client = self._method.client(self._client).with_settings(token=token.text)
         check = self._method.check_seconds if self._config.enable_reauth_on_new_credentials else 0.0
-        now = self._clock()
         next_plan = (
-            plan_renewal(received, token.ttl, token.ttl, token.renewable)
-            if token.ttl
-            else RenewalPlan(_MAX_WAIT_SECONDS + now, False, 0)
+            plan_renewal(requested, token.ttl, token.ttl, token.renewable) if token.ttl else RenewalPlan(inf, False, 0)
         )
         while True:
+            now = self._clock()
             waits = [next_plan.due - now, *([_SINK_RETRY_SECONDS] if unwritten else []), *([check] if check else [])]
             self._pause(max(0.0, min(waits)))
-            now = self._clock()
             if self._stopped.is_set():
                 return
-            unwritten = self._write_sinks(unwritten, token.text) if unwritten else []
             if check and self._has_new_credentials():
                 _log.info("found new credentials, re-authenticating")
                 return
@@ -165,19 +161,21 @@ class Login:
                 if not is_token_valid(client):
                     _log.info("the token is no longer valid, re-authenticating")
                     return
-            if now < next_plan.due or not token.ttl:
-                continue
-            renewed = self._renew(client, token, next_plan) if next_plan.renews else None
-            if renewed is None:
-                _log.info("the token can no longer be renewed, re-authenticating")
-                return
-            next_plan = renewed
+            if self._clock() >= next_plan.due:
+                renewed = self._renew(client, token, next_plan) if next_plan.renews else None
+                if renewed is None:
+                    _log.info("the token can no longer be renewed, re-authenticating")
+                    return
+                next_plan = renewed
+            if unwritten:  # This comes last, because a sink can be slow to fail.
+                unwritten = self._write_sinks(unwritten, token.text)
 
     def _renew(self, client: Client, token: Token, current_plan: RenewalPlan) -> RenewalPlan | None:
         """Renew the token and return the next plan, which is a retry after a transient error.
 
         Returns None if the token has expired or was revoked.
         """
+        requested = self._clock()
         try:
             auth = (client.write("auth/token/renew-self", {}) or {}).get("auth") or {}
         except ClientError as error:
@@ -191,9 +189,7 @@ class Login:
             return RenewalPlan(now + pause, True, current_plan.ends)
         self._consecutive_failures = 0
         _log.info("renewed the token")
-        return plan_renewal(
-            self._clock(), float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable"))
-        )
+        return plan_renewal(requested, float(auth.get("lease_duration") or 0), token.ttl, bool(auth.get("renewable")))
 
     def _has_new_credentials(self) -> bool:
         """Return whether the auth method has new credentials to log in with. If they cannot be read, log a warning and

@@ -90,7 +90,7 @@ class Sources:
             self._entries.pop(key).give_up(_UNUSED)
             self._saved.remove(key.saved_name)
         for _, record in self._saved.restored_with_prefix(_SAVED_KEY_PREFIX):
-            self._secret_entry(record["secret"]).give_up(_UNUSED)
+            self._secret_entry(record["secret"], self._clock()).give_up(_UNUSED)
         self._saved.discard_restored(_SAVED_KEY_PREFIX)
 
     @property
@@ -170,7 +170,7 @@ class Sources:
         record = self._saved.restored.get(key.saved_name)
         if record is None:
             return None
-        entry = self._secret_entry(record["secret"])
+        entry = self._secret_entry(record["secret"], self._clock())
         if record["token"] != self._client.settings.token:  # Leases are revoked with the token that created them.
             entry.give_up(TOKEN_REPLACED)
         renewed = self._renew(entry)
@@ -191,11 +191,12 @@ class Sources:
                 )
             case "pkiCert":
                 return self._issue_certificate(key)
+        requested = self._clock()
         secret = self._write_secret(key) if key.given else self._read_secret(key.path)
         _log.debug("read", extra=values(path=key.path))
         if not secret:
             return HeldSecret(None, self._plan_reread(self._config.static_secret_render_interval))
-        entry = self._secret_entry(secret)
+        entry = self._secret_entry(secret, requested)
         if entry.plan.renews:
             self._saved.put(key.saved_name, {"token": self._client.settings.token, "secret": secret})
         return entry
@@ -255,10 +256,10 @@ class Sources:
         is_complete = relative.startswith(("data/", "metadata/", "subkeys/")) or relative == segment == "metadata"
         return path if is_complete else f"{mount}{segment}/{relative}".rstrip("/")
 
-    def _secret_entry(self, secret: dict[str, Any]) -> HeldSecret:
+    def _secret_entry(self, secret: dict[str, Any], requested: float) -> HeldSecret:
         """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
         interval, threshold = self._config.static_secret_render_interval, self._config.lease_renewal_threshold
-        return HeldSecret.from_response(secret, _to_struct(secret), self._clock(), interval, threshold)
+        return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold)
 
     def _restore_certificate(self, key: Key, destination: str) -> HeldSecret | None:
         """Recover the certificate from the rendered files, unless it is due. A restart does not postpone that."""

@@ -42,8 +42,9 @@ class Session:
         if self._token is None or (
             self.due <= self._clock() and not self._token.renew(self._client, self._clock, RENEWAL_THRESHOLD)
         ):
+            requested = self._clock()
             text, ttl, renewable, _ = self._log_in()
-            plan = plan_renewal(self._clock(), ttl, ttl, renewable) if ttl else RenewalPlan(inf, False, 0)
+            plan = plan_renewal(requested, ttl, ttl, renewable) if ttl else RenewalPlan(inf, False, 0)
             self._token = HeldSecret(None, plan, token=text, first_ttl=ttl)
         return self._client.with_settings(token=self._token.token)
 

@@ -102,10 +102,11 @@ class Watcher:
             return
         if path not in self._mounts:
             self._mounts[path] = find_mount(client, path)
+        requested = self._clock()
         fields, _, response = read_fields(client, self._mounts[path], path)
         if is_kv := self._mounts[path].is_kv:
             response["data"] = None  # Its editor could otherwise schedule the next read, by imitating a static role.
-        held = HeldSecret.from_response(response, fields, self._clock(), self._interval, RENEWAL_THRESHOLD)
+        held = HeldSecret.from_response(response, fields, requested, self._interval, RENEWAL_THRESHOLD)
         self._held[path] = held
         self._update_copy(path, fields if self._keeps_copies and is_kv and not held.lease else None)
 

@@ -111,10 +111,17 @@ class LeaseCache:
         return entry.reply.from_cache(self.clock() - entry.kept)
 
     def handle_response(
-        self, key: bytes, path: str, headers: Mapping[str, str], token: str, body: bytes, reply: Reply
+        self,
+        key: bytes,
+        path: str,
+        headers: Mapping[str, str],
+        token: str,
+        body: bytes,
+        reply: Reply,
+        elapsed: float = 0.0,
     ) -> None:
         """Cache a response if it has a renewable lease or token. If it confirms a revocation, evict what was
-        revoked.
+        revoked. ``elapsed`` is the duration of the request in seconds, which counts toward the TTL.
         """
         if reply.is_outcome_unknown:
             self.handle_revocation(path, token, body)
@@ -142,7 +149,7 @@ class LeaseCache:
         now = self.clock()
         namespace = headers.get("X-Vault-Namespace", "").strip("/")
         entry = self._entries[key] = _Entry(
-            reply, path, namespace, token, plan_renewal(now, ttl, ttl, True), ttl, now, lease, issued,
+            reply, path, namespace, token, plan_renewal(now - elapsed, ttl, ttl, True), ttl, now, lease, issued,
             str(auth.get("accessor") or ""),
         )  # fmt: skip
         self._saved.put(_SAVED_KEY_PREFIX + key.hex(), _serialize_entry(entry, now))
@@ -198,6 +205,7 @@ class LeaseCache:
             request = ("/v1/auth/token/renew-self", headers, entry.issued, b"{}")
         else:
             request = ("/v1/sys/leases/renew", headers, entry.token, json.dumps({"lease_id": entry.lease}).encode())
+        requested = self.clock()
         try:
             reply = await self._send("PUT", *request)
         except Unreachable:
@@ -215,7 +223,7 @@ class LeaseCache:
             return f"the renewal failed with {reply.status}: {_error_text(reply)}"
         secret = (secret.get("auth") or {}) if entry.issued else secret
         ttl = float(secret.get("lease_duration") or 0)
-        entry.plan = plan_renewal(now, ttl, entry.first_ttl, bool(secret.get("renewable")))
+        entry.plan = plan_renewal(requested, ttl, entry.first_ttl, bool(secret.get("renewable")))
         return "" if ttl > 0 else NOT_EXTENDED
 
     def _evict(self, keys: Iterable[bytes], reason: str, children: bool = True) -> None:

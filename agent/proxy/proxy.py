@@ -304,6 +304,7 @@ class Proxy:
         self._counts["cache.miss"].add()
         done = asyncio.Event()
         self._in_flight.setdefault(exact_key, done)
+        requested = self._cache.clock()
         try:
             static_reply = self._static_cache.get(key)
             reply = await (
@@ -316,7 +317,7 @@ class Proxy:
             if reply.status == 403:
                 await self._cache.check_token(token)
             self._static_cache.handle_response(key, *upstream_request, reply)
-            self._cache.handle_response(exact_key, path, headers, token, body, reply)
+            self._cache.handle_response(exact_key, path, headers, token, body, reply, self._cache.clock() - requested)
             self._changed.set()
         except (ResponseTimeout, WriteInterrupted):
             self._cache.handle_revocation(path, token, body)

@@ -113,6 +113,37 @@ def test_a_token_that_expired_while_its_sink_was_written_is_replaced(
         assert lookup_token(role, home.read("token"))
 
 
+def test_a_token_that_expired_during_its_login_is_replaced(role, home, monkeypatch):
+    new_token, tokens = Login._new_token, []
+
+    def log_in_during_a_clock_jump(login):
+        token = new_token(login)
+        if not tokens:
+            role.write("auth/token/revoke", {"token": token.text})
+            advance_system_clock(monkeypatch)
+        tokens.append(token.text)
+        return token
+
+    monkeypatch.setattr(Login, "_new_token", log_in_during_a_clock_jump)
+    with home.agent(make_config(role)):
+        until(lambda: len(tokens) > 1 and home.read("token") == tokens[1])
+
+
+def test_a_due_renewal_does_not_wait_for_a_failing_sink(role, home, monkeypatch):
+    renewals = []
+
+    def fail_slowly(sink, client, token):
+        renewals.append(role.write("auth/token/lookup", {"token": token})["data"].get("last_renewal_time"))
+        if len(renewals) == 1:
+            advance_system_clock(monkeypatch)
+        raise OSError("the disk does not respond")
+
+    monkeypatch.setattr(Sink, "write", fail_slowly)
+    with home.agent(make_config(role)):
+        until(lambda: len(renewals) > 1)
+    assert renewals[1]
+
+
 def test_an_agent_waits_for_a_sealed_server(role: Server, home: Home, caplog: pytest.LogCaptureFixture) -> None:
     role.write("auth/approle/role/app", SHORT_TTLS)
     with home.agent(make_config(role, method='min_backoff = "50ms"')):
