@@ -173,6 +173,12 @@ class Request:
         its policies allow this for the path. If nothing was changed, ``modified`` is ``false``.
         """
 
+    def authorize_parameter(self, name: str, value: str | list[str], source: str = "") -> None:
+        """Apply the policy's parameter constraints to a value that takes effect as ``name``, but was not sent as that.
+
+        ``source`` is the parameter from which the handler took it, or "" for a default. Raises PermissionDenied.
+        """
+
     def try_setting(self, trial: Trial) -> None:
         """If the client has asked for advice, run ``trial`` after the commit, and add a warning if it fails."""
 

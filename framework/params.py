@@ -80,6 +80,7 @@ class Field:
     form_choices: tuple[str, ...] = ()  # the values to offer
     warning: Callable[[Any], str] | None = None  # returns why a valid value is probably a mistake, or ""
     names_policy: str = ""  # "acl" or "password", if the value names such policies, for advice about missing ones
+    alias_of: str = ""  # the parameter for which the handler also accepts this one, so that policies cover both
 
 
 @old_members(better="is_overridden")
@@ -199,6 +200,16 @@ class Params:
     def present_name(cls, name: str) -> str:
         """Return the current name of a parameter, given a ``name`` that may be an older alias."""
         return name if (spec := cls._specs_by_key.get(name)) is None else spec.key
+
+    @classmethod
+    def other_names(cls, name: str, body: Mapping[str, Any]) -> list[str]:
+        """Return the other names of the parameter that ``body`` sets as ``name``, or none if that has no effect."""
+        spec = cls._specs_by_key.get(name)
+        if spec is None or spec.is_overridden(name, body) or (spec.field.alias_of and body[name] in ("", None)):
+            return []
+        current = spec.field.alias_of or spec.key
+        related = (each for each in cls.specs.values() if current in (each.key, each.field.alias_of))
+        return [key for each in related for key in each.keys if key != name]
 
     @classmethod
     def split(cls, name: str, value: Any) -> Any:

@@ -115,7 +115,7 @@ class Role(Settings):
 
 class RoleParams(RoleName, fields_of=Role):
     credential_type: Annotated[str, Field("Type of credentials to issue.", choices=TYPES, form_required=True)] = ""
-    policy: Annotated[str, Field("Use policy_document.", deprecated=True)] = ""
+    policy: Annotated[str, Field("Use policy_document.", deprecated=True, alias_of="policy_document")] = ""
     arn: Annotated[str, Field("Use role_arns or policy_arns.", deprecated=True)] = ""
 
 

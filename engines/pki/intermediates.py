@@ -25,6 +25,7 @@ from .ca_generation import (
 from .certificate_builder import CertificateTemplate
 from .fields import CertificateFormatFields, FormatFields, KeyFields, PathIssuer
 from .lifetimes import Lifetime, limit_to_issuer_expiry
+from .names import authorize_addresses
 from .signature_algorithms import algorithm
 from .x509_extensions import key_usage, usage_names
 
@@ -79,6 +80,10 @@ class IntermediateRoutes(CaGenerationBase):
         csr = await self.parse_verified_csr(pem.request(p.csr))
         ancestors = None if p.use_csr_values else authorities.chain(issuer)
         subject, requested = build_ca_subject(p, [csr.name], csr.subject_names, ancestors)
+        csr_common_name = "" if p.use_csr_values or p.common_name else csr.subject_names.common_name
+        authorize_addresses(req, p, csr_common_name)
+        if csr_common_name:
+            req.authorize_parameter("common_name", [csr_common_name])
         if p.use_csr_values:
             subject = csr.subject if csr.name else subject
             requested = [*csr.copyable_extensions, *(requested if csr.alternative_names is None else ())]
@@ -132,6 +137,7 @@ class IntermediateRoutes(CaGenerationBase):
         responses.check_format(p.format, is_csr=True)
         authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
         subject, names = build_ca_subject(p, authorities.subjects(key))
+        authorize_addresses(req, p)
         extensions = [*names]
         if p.add_basic_constraints:
             extensions.append((x509.BasicConstraints(True, None), True))

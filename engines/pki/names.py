@@ -13,6 +13,7 @@ from cryptography import x509
 from cryptography.hazmat import asn1
 
 from ...framework.errors import InvalidRequest
+from ...framework.messages import Request
 from ...framework.records import record_class
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
@@ -243,3 +244,13 @@ def requested_names(p: Any) -> Names:
         tuple(getattr(p, "user_ids", ())),
         warnings=(*sans.warnings, *uri_warnings),
     )
+
+
+def authorize_addresses(req: Request, p: Any, csr_common_name: str = "") -> None:
+    """Apply the policy for ``ip_sans`` to the addresses in other parameters, which Vault does not turn into IP SANs."""
+    sources = {"alt_names": p.alt_names.split(",", MAX_NAMES)}
+    if not p.exclude_cn_from_sans:
+        sources |= {"common_name": [p.common_name], "csr": [csr_common_name]}
+    for source, texts in sources.items():
+        if addresses := [text for text in map(str.strip, texts) if ip_address(text) is not None]:
+            req.authorize_parameter("ip_sans", addresses, source)

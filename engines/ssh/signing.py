@@ -88,6 +88,8 @@ class SigningRoutes(Store):
             raise InvalidRequest(f"failed to parse public_key as SSH key: {error}") from None
         check_key(role, key)
         principals = await self._resolve_principals(role, p, req.client)
+        if p.cert_type == "host" and principals and not split_names(p.valid_principals):
+            req.authorize_parameter("valid_principals", list(principals))
         extensions, warnings = await self._resolve_extensions(role, p.extensions, req.client)
         now = int(self.clock.time())
         certificate = Certificate(

@@ -37,7 +37,7 @@ class SchemeParams(KeyName, batch.BatchParams):
         "The hash function: sha1, sha2-224, -256 (default), -384 or -512, sha3-224, -256, -384 or -512; none for "
         "PKCS #1 v1.5 of prehashed data without the name of the hash function. Ignored by Ed25519.",
     )] = ""  # fmt: skip
-    algorithm: Annotated[str, Field("Former name of hash_algorithm.", deprecated=True)] = ""
+    algorithm: Annotated[str, Field("Former name of hash_algorithm.", deprecated=True, alias_of="hash_algorithm")] = ""
     urlalgorithm: Annotated[str, Field("The hash function, as part of the path.", path=True)] = ""
     signature_algorithm: Annotated[str, Field("For RSA keys: pss (default) or pkcs1v15.")] = ""
     marshaling_algorithm: Annotated[str, Field(

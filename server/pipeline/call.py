@@ -24,7 +24,7 @@ from ..mounts.mounts import Mount
 from ..mounts.path_names import PathName
 from ..mounts.route_groups import GroupedEngine, own_storage
 from ..namespaces.tenant import Tenant
-from .authorization import authorize
+from .authorization import authorize, authorize_derived_parameter
 from .passthrough import passthrough_headers
 
 WRITES: Final = frozenset({"create", "update", "patch"})
@@ -46,6 +46,9 @@ class _RoutedRequest(CoreRequest):
     def subrequests(self) -> Caller:
         """Return a ``Caller`` that makes subrequests within this request's mount."""
         return Subrequests(self, self.mount.point)
+
+    def authorize_parameter(self, name: str, value: str | list[str], source: str = "") -> None:
+        authorize_derived_parameter(self, name, value, source)
 
     async def authorize_again(self) -> None:
         tenant, request = self._tenant, self.logical_request

@@ -28,7 +28,7 @@ class LookupParams(Params):
 
 
 class LeaseParams(LookupParams):
-    url_lease_id: Annotated[str, Field("ID of the lease, as part of the path.", LEASE_ID)] = ""
+    url_lease_id: Annotated[str, Field("ID of the lease, as part of the path.", LEASE_ID, alias_of="lease_id")] = ""
 
     def id(self) -> str:
         """Return the lease ID. One in the path takes precedence over one in the body, because policies are checked

@@ -19,7 +19,7 @@ class RegisterParams(Params):
     name: Annotated[str, Field("Name of the plugin.")]
     type: Annotated[str, Field("Type of plugin: auth, database or secret.")] = ""
     sha256: Annotated[str, Field("SHA-256 checksum of the plugin binary.")] = ""
-    sha_256: Annotated[str, Field("Deprecated alias of sha256.", deprecated=True)] = ""
+    sha_256: Annotated[str, Field("Deprecated alias of sha256.", deprecated=True, alias_of="sha256")] = ""
     version: Annotated[str, Field("Version of the plugin. Defaults to the version that the plugin reports.")] = ""
     command: Annotated[
         str, Field("File name of the plugin binary in the plugin directory, optionally followed by arguments.")

@@ -85,7 +85,7 @@ class PolicyParams(PolicyText):
 
 
 class OldPolicyParams(PolicyParams):
-    rules: Annotated[str, Field("Deprecated alias of policy.", deprecated=True)] = ""
+    rules: Annotated[str, Field("Deprecated alias of policy.", deprecated=True, alias_of="policy")] = ""
 
 
 class PolicyRoutes(RouteGroup):

@@ -41,7 +41,7 @@ class CreateParams(Params):
     )
     display_name: Annotated[str, Field("Name of the token in audit logs.")] = ""
     ttl: Annotated[str, Field("Lifetime of the token.", DURATION_TEXT)] = ""
-    lease: Annotated[str, Field("Deprecated alias of ttl.", DURATION_TEXT, deprecated=True)] = ""
+    lease: Annotated[str, Field("Deprecated alias of ttl.", DURATION_TEXT, deprecated=True, alias_of="ttl")] = ""
     explicit_max_ttl: Annotated[str, Field("Maximum lifetime, including renewals.", DURATION_TEXT)] = ""
     period: Annotated[
         str,

@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
 from ....framework.formats.globs import matches
-from ....framework.params import Params
 from ....framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from ....framework.records import record_class
 from ....framework.routes import Route
@@ -206,10 +205,8 @@ class ACL:
                 if decision.allowed and similar is not None and specificity(similar.path) > specificity(decision.path):
                     merged, decision = similar, self._evaluate(similar, op, path, data, wrap_ttl)
         if merged is not None and decision.allowed and decision.conditional and data:
-            normalized = _normalize_parameters(merged.rule, data, route.params)
-            is_checked = normalized == data and not merged.rule.denied
-            if not is_checked and (reason := merged.denial_reason(op, normalized, wrap_ttl, route.params)):
-                decision = replace(decision, allowed=False, reason=reason)
+            reason = merged.denial_reason(op, data, wrap_ttl, route.params)
+            decision = replace(decision, allowed=False, reason=reason) if reason else decision
         return _apply_route_settings(decision, route)
 
     def _is_unrelated(self, merged: MergedRule | None, op: str, path: str, route: Route) -> bool:
@@ -350,22 +347,6 @@ class ACL:
             "glob_paths": {path: _format_rule(merged.rule) for path, merged in sorted(self._rules.prefixes.items())},
             "root": False,
         }
-
-
-def _normalize_parameters(rule: Rule, data: Mapping[str, Any], params: type[Params]) -> dict[str, Any]:
-    """Return the parameters as the engine interprets them, so that ``rule`` can be applied to that form too.
-
-    A client may use a deprecated parameter name that the rule does not mention. A comma-separated string can also be a
-    list, of which ``web-*`` must allow every item, not only the first.
-    """
-    normalized, constrained = dict(data), rule.allowed.keys() | rule.denied.keys()
-    for name, value in data.items():
-        current_name = params.present_name(name)
-        if current_name in data or current_name not in constrained or name in constrained:
-            current_name = name
-        del normalized[name]
-        normalized[current_name] = value if value in rule.allowed.get(current_name, ()) else params.split(name, value)
-    return normalized
 
 
 def _apply_route_settings(decision: Decision, route: Route) -> Decision:

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
 from ....framework.params import Params
 from ....framework.toolkit.limits import min_limit
-from ....framework.wire import INT, parse_bool
+from ....framework.wire import INT
 from .control import Control
+from .parameters import violation
 from .parse import Parameters, Pattern, Rule
 
 OPERATIONS: Final = frozenset({"create", "read", "update", "patch", "delete", "list", "scan"})
@@ -29,7 +30,7 @@ class Decision:
     ``ACL.visible_keys``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
     ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
     ``templated`` is whether only rules with an identity template allow the operation. ``lacks_capability`` is whether
-    the rule does not grant the operation at all, as opposed to restricting it.
+    the rule does not grant the operation at all, as opposed to restricting it. ``rule`` has the parameter constraints.
     """
 
     allowed: bool
@@ -45,6 +46,7 @@ class Decision:
     filter_before_paging: bool = False
     templated: bool = False
     lacks_capability: bool = False
+    rule: Rule | None = field(default=None, compare=False, repr=False)
 
 
 class MergedRule:
@@ -92,6 +94,7 @@ class MergedRule:
             or tuple(sources),
             reason="" if allowed else f"the rule does not grant {operation}",
             lacks_capability=not allowed,
+            rule=rule,
             pagination_limit=rule.pagination_limit if is_listing else 0,
             filter_path=rule.filter_path if is_listing else "",
             control=_control(rule, operation) if allowed else None,
@@ -117,32 +120,9 @@ class MergedRule:
         if self.rule.min_wrapping_ttl and (wrap_ttl is None or wrap_ttl < self.rule.min_wrapping_ttl):
             return "the response must be wrapped, for no less than the rule's min_wrapping_ttl"
         if operation in _WITH_PARAMETERS:
-            return self._check_parameters(data, params)
+            return violation(self.rule, data, params)
         if self.rule.pagination_limit and operation == "list":
             return self._check_limit(data.get("limit"))
-        return ""
-
-    def _check_parameters(self, data: Mapping[str, Any], params: type[Params] | None) -> str:
-        """Check ``data`` against the required, denied and allowed parameters. Return the violation, or an empty
-        string.
-        """
-        for name in self.rule.required:
-            if name.lower() not in data:
-                return f"parameter {name} is required"
-        if not data:
-            return ""
-        if "*" in self.rule.denied:
-            return "every parameter is denied"
-        for name, value in data.items():
-            values = self.rule.denied.get(name.lower())
-            if values is not None and (_is_denied(value, values) or _means_any(params, name, value, values)):
-                return f"parameter {name.lower()} is denied"
-        if not self.rule.allowed or self.rule.allowed.keys() == {"*"}:
-            return ""
-        for name, value in data.items():
-            values = self.rule.allowed.get(name.lower())
-            if "*" not in self.rule.allowed if values is None else not _is_allowed(value, values):
-                return f"parameter {name.lower()} is not allowed"
         return ""
 
     def _check_limit(self, requested: object) -> str:
@@ -207,83 +187,3 @@ def _control(rule: Rule, operation: str) -> Control | None:
     factors = tuple(factor for factor in rule.factors if not factor.capabilities or operation in factor.capabilities)
     sudo = tuple(factor for factor in rule.factors if "sudo" in factor.capabilities)
     return Control(factors, sudo, rule.control_ttl) if factors or sudo else None
-
-
-def _is_allowed(value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Return whether a value, or every item of a list, matches a pattern. An empty tuple allows everything."""
-    if _matches_any(value, patterns):
-        return True
-    items = _items(value)
-    return bool(items) and all(_matches_any(item, patterns) for item in items)
-
-
-def _is_denied(value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Return whether a value, or any item of a list, matches a pattern. An empty tuple denies everything.
-
-    Clients can spell many values in several ways. Letter case and surrounding spaces are ignored, as they are in policy
-    names. Numbers and booleans can also be sent as strings.
-    """
-    return not patterns or any(
-        _matches_loosely(item, pattern) for item in (value, *_items(value)) for pattern in patterns
-    )
-
-
-def _means_any(params: type[Params] | None, name: str, value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Return whether the engine reads a value as it would read a pattern, such as ``01`` and ``1`` for an integer."""
-    if params is None:
-        return False
-    parsed = params.scalar_values(name, value)
-    denied = (params.scalar_values(name, pattern) for pattern in patterns if pattern != "")
-    return any(values and values <= parsed for values in denied)
-
-
-def _matches_loosely(value: Any, pattern: Any) -> bool:
-    """Match a value against a pattern, ignoring case, surrounding spaces and the spelling of booleans."""
-    if isinstance(value, bool) or isinstance(pattern, bool):
-        try:
-            return parse_bool(value) is parse_bool(pattern)
-        except ValueError:
-            return False
-    return _matches(_normalize_scalar(value), _normalize_scalar(pattern))
-
-
-def _normalize_scalar(value: Any) -> Any:
-    return str(value).strip().lower() if isinstance(value, str | int | float) else value
-
-
-def _items(value: object) -> list[Any]:
-    """Return the items of a list or of a comma-separated string."""
-    if isinstance(value, str):
-        return [item.strip() for item in value.split(",")] if value else []
-    return value if isinstance(value, list) else []
-
-
-def _matches_any(value: object, patterns: tuple[Pattern, ...]) -> bool:
-    """Return whether ``value`` matches one of ``patterns``, or there are no patterns."""
-    return not patterns or any(_matches(value, pattern) for pattern in patterns)
-
-
-def _matches(value: object, pattern: Pattern) -> bool:
-    """Match a value against a pattern, in which a leading or trailing ``*`` is a wildcard."""
-    if isinstance(value, str) and isinstance(pattern, str):
-        if len(pattern) < 2:
-            return value == pattern
-        head, tail = pattern.startswith("*"), pattern.endswith("*")
-        if head and tail:
-            return pattern[1:-1] in value
-        if head:
-            return value.endswith(pattern[1:])
-        if tail:
-            return value.startswith(pattern[:-1])
-    return _equal(value, pattern)
-
-
-def _equal(value: object, pattern: Pattern) -> bool:
-    """Compare deeply, except that numbers are never equal, as in Vault, which compares Go types."""
-    if isinstance(value, str | bool):
-        return type(value) is type(pattern) and value == pattern
-    if isinstance(value, list) and isinstance(pattern, list):
-        return len(value) == len(pattern) and all(map(_equal, value, pattern))
-    if isinstance(value, Mapping) and isinstance(pattern, dict):
-        return value.keys() == pattern.keys() and all(_equal(value[name], part) for name, part in pattern.items())
-    return False

@@ -42,7 +42,11 @@ class RespelledRules:
 
         def spelled(text: str, merged: MergedRule, *, is_prefix: bool) -> str:
             canonical = respell(text, path, names, is_prefix=is_prefix)
-            return text if canonical == text or _changes_template_value(text, canonical, merged) else canonical
+            if canonical == text or _changes_template_value(text, canonical, merged):
+                return text
+            # An empty variable in "sys/mounts/$name/*" must not grant all mounts.
+            written, name = (each.split("/")[directory.count("/")] for each in (text, canonical))
+            return text if not written.strip() and name in ("", "+") and merged.grants_anything() else canonical
 
         def exact(text: str, merged: MergedRule) -> str:
             canonical = spelled(text, merged, is_prefix=False)

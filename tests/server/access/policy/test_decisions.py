@@ -131,9 +131,10 @@ def test_conditions_apply_once_the_body_is_known(more, request_, reason):
         ('required_parameters = ["policies"]', {"policies": "a"}, True),
         (
             'required_parameters = ["policies"]\ndenied_parameters = { token_policies = ["b"] }',
-            {"policies": "a"},
+            {"policies": "b"},
             False,
         ),
+        ('required_parameters = ["policies"]\ndenied_parameters = { token_policies = ["b"] }', {"policies": "a"}, True),
     ],
 )
 def test_conditions_also_apply_to_the_parameters_as_the_engine_reads_them(more, data, allowed):

@@ -1,0 +1,111 @@
+"""Policies judge the values that take effect, and not only those that the client has sent."""
+
+import json
+
+import pytest
+from caveau.tests.support.released import V0_7
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding
+
+from .comparison import compared_with
+
+pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_7)]
+
+
+@pytest.fixture
+def status(api):
+    """Send a request with a token whose only rule has these constraints."""
+
+    def send(path, body, allowed=None, denied=None, rule=""):
+        constraints = {"allowed_parameters": allowed or {}, "denied_parameters": denied or {}}
+        policy = {"path": {rule or path: {"capabilities": ["create", "update"], **constraints}}}
+        api.write("sys/policies/acl/test", {"policy": json.dumps(policy)})
+        reply = api.call("POST", path, body, api.token("test", no_default_policy=True))
+        return "allowed" if reply.ok else reply.status
+
+    return send
+
+
+@pytest.fixture
+def exploit(release, status):
+    def check(*arguments, **options):
+        assert status(*arguments, **options) == (403 if release.is_current else "allowed")
+
+    return check
+
+
+def csr(subject):
+    builder = x509.CertificateSigningRequestBuilder(x509.Name.from_rfc4514_string(subject))
+    return {"csr": builder.sign(Ed25519PrivateKey.generate(), None).public_bytes(Encoding.PEM).decode()}
+
+
+def test_certificate_names(api, status, exploit):
+    api.write("sys/mounts/pki", {"type": "pki"})
+    api.write("pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "48h"})
+    role = {"allow_any_name": True, "ttl": "1h", "use_csr_sans": False, "allowed_user_ids": "*"}
+    api.write("pki/roles/web", role | {"key_type": "ec"})
+    api.write("pki/roles/any", role | {"key_type": "any"})
+    own, other, limit = "192.0.2.5", "192.0.2.1", {"*": [], "ip_sans": ["192.0.2.5"]}
+    for path, body in {
+        "issue/web": {},
+        "sign/any": csr("CN=web"),
+        "sign-verbatim/any": csr("CN=web"),
+        "root/sign-intermediate": csr("CN=web"),
+        "root/generate/internal": {"key_type": "ec"},
+        "intermediate/generate/internal": {"key_type": "ec"},
+    }.items():
+        exploit(f"pki/{path}", body | {"common_name": "web", "alt_names": f"www, {other}"}, limit)
+        assert status(f"pki/{path}", body | {"common_name": "web", "alt_names": f"www, {own}"}, limit) == "allowed"
+    by_name = "pki/issue/web", {"common_name": other}
+    exploit(*by_name, denied={"ip_sans": []})
+    exploit(*by_name, {"common_name": []})
+    for allowed in ({}, {"common_name": [other]}, {"common_name": ["192.0.2.*"]}, {"*": [], "ttl": ["1h"]}):
+        assert status(*by_name, allowed) == "allowed"
+    exploit("pki/sign/any", csr(f"CN={other}"), limit)
+    exploit("pki/sign/any", csr("CN=web,UID=root"), {"csr": [], "user_ids": ["web"]})
+    assert status("pki/sign/any", csr(f"CN={own},UID=web"), limit | {"user_ids": ["web"]}) == "allowed"
+    exploit("pki/root/sign-intermediate", csr("CN=Other"), {"csr": [], "common_name": ["Team"]})
+    assert status("pki/root/sign-intermediate", csr("CN=Team"), {"csr": []}) == "allowed"
+    exploit("pki/issue/any", {"common_name": "web"}, denied={"key_type": ["rsa"]})
+    assert status("pki/issue/any", {"common_name": "web"}, {"common_name": []}) == "allowed"
+
+
+def test_default_principals_of_a_host(api, status, exploit):
+    api.write("sys/mounts/ssh", {"type": "ssh"})
+    key = api.write("ssh/config/ca", {"key_type": "ed25519"}).data["public_key"]
+    role = {"key_type": "ca", "allow_host_certificates": True, "allow_bare_domains": True, "allowed_domains": "web,db"}
+    api.write("ssh/roles/hosts", role)
+    request = "ssh/sign/hosts", {"public_key": key, "cert_type": "host"}
+    exploit(*request, {"*": [], "valid_principals": ["web"]})
+    exploit(*request, denied={"valid_principals": ["db"]})
+    assert status(*request, {"public_key": [], "cert_type": ["host"]}) == "allowed"
+    assert status(*request, {"*": [], "valid_principals": ["web,db"]}) == "allowed"
+    assert status(*request, denied={"valid_principals": []}) == "allowed"
+
+
+def test_other_names_of_a_parameter(api, status, exploit):
+    api.write("sys/auth/approle", {"type": "approle"})
+    role = "auth/approle/role/web"
+    exploit(role, {"token_policies": "admin"}, denied={"policies": ["admin"]})
+    exploit(role, {"policies": "admin"}, {"policies": []}, {"token_policies": ["admin"]})
+    assert status(role, {"token_policies": "web"}, {"token_policies": ["web"]}, {"policies": []}) == "allowed"
+    exploit("auth/token/create", {"lease": "9h"}, {"*": [], "ttl": ["1h"]})
+    assert status("auth/token/create", {"ttl": "1h", "lease": ""}, {"*": [], "ttl": ["1h"]}) == "allowed"
+    exploit("sys/leases/revoke", {"url_lease_id": "db/creds/a/1"}, denied={"lease_id": ["db/*"]})
+    assert status("sys/leases/revoke", {"url_lease_id": "web/creds/a/1"}, denied={"lease_id": ["db/*"]}) == "allowed"
+
+
+def test_several_redis_hosts(api, status, exploit):
+    api.write("sys/mounts/database", {"type": "database"})
+    path, limit = "database/config/cache", {"*": [], "host": ["*.example.com"]}
+    body = {"plugin_name": "redis-database-plugin", "username": "a", "password": "b", "verify_connection": False}
+    exploit(path, body | {"host": "other.example,a.example.com"}, limit)
+    exploit(path, body | {"host": "a.example.com:22"}, denied={"port": ["22"]})
+    assert status(path, body | {"host": "a.example.com,b.example.com"}, limit) == "allowed"
+
+
+def test_a_rule_with_an_empty_variable(status, exploit):
+    exploit("sys/mounts/one", {"type": "kv"}, rule="sys/mounts//*")
+    exploit("sys/mounts/two", {"type": "kv"}, rule="sys/mounts//+")
+    assert status("sys/mounts/three", {"type": "kv"}, rule="sys/mounts//three") == "allowed"
