@@ -155,6 +155,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Fix the mount's connection, and run `caveau lease revoke -sync` with the lease ID.",
         ends_with_role=True,
     ),
+    "database_setting": ProblemKind(
+        "A database connection ignores a security option, so passwords may be sent without TLS",
+        "Write the connection again with a supported option.",
+        ends_with_role=True,
+    ),
     "database_leftover": ProblemKind(
         "A revocation or rotation has left something in a database",
         "Apply the remedy in the database. Then dismiss this problem by running `caveau delete` with its path.",

@@ -13,6 +13,7 @@ from ...framework import Context, Field, NoParams, Params, Request, Response, de
 from ...framework.concurrency import tasks  # fmt: skip
 from ...framework.concurrency.tasks import wait_at_most
 from ...framework.errors import InvalidRequest, NotFound
+from ...framework.problems import AdvanceNotice, Job
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from .. import passwords
@@ -94,9 +95,15 @@ class ConnectionRoutes(LeftoverRoutes):
         if cached is None or cached[0] != connection.plugin_settings:
             server = await self._open_with_valid_password(name, connection)
             vars(server)["report_leftover"] = partial(self.record_leftover, name)
+            vars(server)["resolve_leftover"] = partial(self.remove_leftover, name)
+            if server.config_error:  # An earlier release has stored it, and applications depend on the connection.
+                self._settings_job(name).fail(AdvanceNotice(server.config_error))
             self._close(name, _CLOSE_GRACE_SECONDS)  # its settings have changed
             cached = self._servers[name] = connection.plugin_settings, server
         return connection, cached[1]
+
+    def _settings_job(self, name: str) -> Job:
+        return self.context.job(f"config/{name}", "database_setting")
 
     async def _connect_as(
         self, name: str, connection: Connection, user: tuple[str, str] | None
@@ -254,6 +261,9 @@ class ConnectionRoutes(LeftoverRoutes):
             else:
                 server = await self._open_with_valid_password(p.name, connection)
             try:
+                for name, value, source in server.derived_settings:
+                    if raw is None or source in details:
+                        req.authorize_parameter(name, value, source)
                 if server.config_error:
                     raise InvalidRequest(server.config_error)
                 # Its old name counts even in a plugin that uses new names, because it guards security options.
@@ -280,6 +290,7 @@ class ConnectionRoutes(LeftoverRoutes):
             unchanged = {name: value for name, value in connection.details.items() if name == "password"}
             connection = replace(connection, details={**server.details_to_store, **unchanged})
         self.root.store_and_schedule(req.storage, p.name, old, connection)
+        self._settings_job(p.name).clear()
         req.notify("database/config-write", lambda: {"name": p.name})
         details.pop("username_template", None)
         _, warnings = server.settings.load(details, {})
@@ -307,6 +318,7 @@ class ConnectionRoutes(LeftoverRoutes):
         req.storage.delete(f"config/{p.name}")
         self.root.pending.clear(req.storage, p.name)
         self.clear_leftovers(req.storage, p.name)
+        self._settings_job(p.name).clear()
         self._close_all(p.name)
 
     @update("reset/{name}", writes=False, external=True)
@@ -314,8 +326,8 @@ class ConnectionRoutes(LeftoverRoutes):
         """Close the open connections to a database, and open new ones."""
         self._close_all(p.name)
         if not (await self.system.transact(lambda view: self.load_connection(view, p.name))).self_managed:
-            _, server = await self.connect(p.name)
-            await server.verify()
+            connection, server = await self.connect(p.name)
+            await (server.verify() if connection.verify_connection else server.check())
         self.system.notify(
             "database/reset", req.path, lambda: {**connection_event_details(p.name), "modified": "false"}
         )

@@ -25,6 +25,7 @@ _OPEN_SESSIONS = (
     "these revoked users may still have open sessions, which the root user or the plugin could not close (close them, "
     "or restart the database)"
 )
+_REPLICA_SESSIONS = "these revoked users may still have open sessions on a standby (close them there, or restart it)"
 _EXPIRATION_MARGIN_SECONDS = 5  # A user expires in the database this long after its lease.
 
 
@@ -148,6 +149,8 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         _, server = await self.connect(lease.internal["db_name"])
         if not await server.drop_and_disconnect(statements["revocation_statements"], lease.internal["username"]):
             await server.report_leftover(_OPEN_SESSIONS, lease.internal["username"])
+        if lease.is_holder_revoked and await server.has_replicas():
+            await server.report_leftover(_REPLICA_SESSIONS, lease.internal["username"])
 
     @recover("creds")
     async def roll_back_creation(self, req: Request, intent: Intent) -> None:

@@ -47,6 +47,26 @@ class LeftoverRoutes(AccountEngine):
             users = await self.system.transact(add)
         self._report(name, users)
 
+    async def remove_leftover(self, name: str, description: str, username: str) -> None:
+        """Never fails. A list that has been shortened stays, because it also stands for users that it does not name."""
+
+        async def remove(view: View) -> dict[str, list[str]] | None:
+            users: dict[str, list[str]] = orjson.loads(await get_intact(view, _FOLDER + name) or b"{}")
+            if username not in (names := users.get(description, [])) or len(names) > _MAX_USERNAMES:
+                return None
+            names.remove(username)
+            if users := {text: names for text, names in users.items() if names}:
+                view.put(_FOLDER + name, orjson.dumps(users))
+            else:
+                view.delete(_FOLDER + name)
+            return users
+
+        with suppress(CaveauError):
+            if users := await self.system.transact(remove):
+                self._report(name, users)
+            elif users is not None:
+                self._leftover_job(name).clear()
+
     @delete("leftovers/{name}")
     async def dismiss_leftovers(self, req: Request, p: LeftoverParams) -> None:
         """Dismiss the problem about the roles, sessions or unsaved changes that are left in a database."""

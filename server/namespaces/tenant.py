@@ -370,7 +370,7 @@ class Tenant:
         with suppress(NotFound, PermissionDenied, StorageDamaged):
             for entity_id, _, namespace in (entity.rpartition(".") for entity in lease.entities):
                 generation = await tokens.generations.get(store, namespace, entity_id)
-                was_revoked = generation.number > lease.issue_time * 1000 and not generation.spares(lease.token)
+                was_revoked = generation.has_locked_out(lease.token, lease.issue_time)
                 if was_revoked and await tokens.unless_revoked(store, await tokens.by_key(store, lease.token)) is None:
                     break
                 if await self._committed_profile(namespace, entity_id) is None:  # which deletes the generation

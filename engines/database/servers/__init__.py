@@ -98,6 +98,8 @@ class DatabaseServer(ABC):
     """An error that rejects a write of these settings because a security option in them cannot be enforced. Connections
     that are already stored keep working.
     """
+    derived_settings: Sequence[tuple[str, list[str], str]] = ()
+    """Values that the plugin takes from another setting or supplies itself, as for ``Request.authorize_parameter``."""
     version: str = ""
     """The version of the external plugin, or empty for a built-in one."""
     details_to_store: Mapping[str, Any] | None = None
@@ -150,6 +152,13 @@ class DatabaseServer(ABC):
         """Remove a user, end its open sessions, and return whether they are known to have ended."""
         await self.drop(statements, username)
         return self.drop_ends_sessions
+
+    async def has_replicas(self) -> bool:
+        """Return whether there are replicas, on which ``drop_and_disconnect`` cannot close sessions."""
+        return False
+
+    async def resolve_leftover(self, description: str, username: str) -> None:  # noqa: B027
+        """Withdraw what ``report_leftover`` has listed, if anything. The engine provides this method too."""
 
     async def report_leftover(self, description: str, username: str) -> None:  # noqa: B027
         """List what a successful operation has left as a problem. The engine provides this method for each instance.

@@ -78,7 +78,6 @@ class Cassandra(DatabaseServer):
     """Manages the users of a Cassandra cluster. The driver blocks, so it runs in threads."""
 
     settings = Settings
-    drop_ends_sessions = True
     username_template = (
         '{{printf "v_%s_%s_%s_%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         ' | truncate 100 | replace "-" "_" | lowercase}}'

@@ -25,6 +25,7 @@ from .root_user import Password, RootUser
 from .statements import redact_secret
 
 _OK, _FORBIDDEN, _NOT_FOUND, _CONFLICT, _INTERNAL_ERROR = 200, 403, 404, 409, 500
+_API_KEYS = "these revoked users may still have API keys (invalidate them with DELETE /_security/api_key)"
 _EXAMPLE = '{"elasticsearch_roles": ["reader"]}'
 
 
@@ -88,7 +89,6 @@ class Elasticsearch(DatabaseServer):
     """
 
     settings = Settings
-    drop_ends_sessions = True
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 15) (.RoleName | truncate 15) (random 20) (unix_time)'
         " | truncate 100}}"
@@ -160,6 +160,19 @@ class Elasticsearch(DatabaseServer):
         async with self._write_lock(paths):
             for path in (paths.users, paths.roles):  # The user may have other roles, so it goes first.
                 await self._run("DELETE", path + quote(username, safe=""))
+
+    async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        """API keys outlive their user. They are only reported, because another realm can have a user of that name."""
+        await self.drop(statements, username)
+        if await self._security_paths() is _ELASTICSEARCH:
+            status, response = await self._request("GET", f"/_security/api_key?username={quote(username, safe='')}")
+            if (
+                status >= _INTERNAL_ERROR
+                or status == _FORBIDDEN
+                or not all(key.get("invalidated") for key in response.get("api_keys", ()))
+            ):
+                await self.report_leftover(_API_KEYS, username)
+        return True
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password through the security API; ``statements`` is ignored. Raises Refused if the user does

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import logging
 import re
 import tempfile
 from collections.abc import Mapping, Sequence
@@ -28,7 +27,6 @@ with extra("mongodb", "the database plugin for MongoDB"):
     from pymongo.server_description import ServerDescription
     from pymongo.uri_parser import split_options
 
-_log = logging.getLogger(__name__)
 
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
 _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-X509"}
@@ -107,7 +105,6 @@ class MongoDb(DatabaseServer):
                 f"connection_url: the option {ignored_option[:64]!r} or its value is not supported, or is cancelled by "
                 "a repetition: use tls=true once, and set tls_ca and tls_certificate_key"
             )
-            _log.warning("%s: %s", self._name, self.config_error)  # A stored connection is not rejected.
         # The driver would let an empty repetition cancel tls=true, and then send new passwords in plain text.
         self._forces_tls = not query.get("tls") and bool(_ENABLES_TLS.search(self._url))
         self._key_password = query.get("tlscertificatekeyfilepassword", "")
@@ -174,7 +171,8 @@ class MongoDb(DatabaseServer):
         database in which it is found.
         """
         target_database = parse_json_statement(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
-        databases = await self._visible_user_databases(username, target_database or self._database)
+        candidates = [target_database] if target_database else await self._managed_databases()
+        databases = await self._visible_user_databases(username, *candidates)
         for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
@@ -204,13 +202,19 @@ class MongoDb(DatabaseServer):
         result = await self._run("admin", {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}})
         return [user["db"] for user in result["users"]]
 
-    async def _visible_user_databases(self, username: str, database: str) -> list[str]:
-        """Return the databases that have this user, searching only ``database`` if the root user may not search all."""
+    async def _visible_user_databases(self, username: str, *candidates: str) -> list[str]:
+        """Return the databases that have this user, among ``candidates`` if the root user may not search all."""
         try:
             return await self._find_user_databases(username)
         except Refused:
-            result = await self._run(database, {"usersInfo": username})
-            return [user["db"] for user in result["users"]]
+            return [name for name in candidates if (await self._run(name, {"usersInfo": username}))["users"]]
+
+    async def _managed_databases(self) -> list[str]:
+        """Return the databases in which the root user can have created a user, or else that of the URL."""
+        status = await self._run("admin", {"connectionStatus": 1, "showPrivileges": True})
+        privileges = status["authInfo"].get("authenticatedUserPrivileges", ())
+        names = {each["resource"].get("db") for each in privileges if "createUser" in each["actions"]}
+        return sorted(filter(None, names)) or [self._database]
 
     async def _auth_database(self, username: str) -> str:
         """Return the database that a user belongs to, or an empty string if the user does not exist.

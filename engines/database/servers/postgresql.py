@@ -49,6 +49,9 @@ _SCRAM_ROUNDS = 4096  # PostgreSQL's default
 _EXTEND = ("""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'""",)
 _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
 _ROTATION_HINT = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
+_STANDBYS = (
+    "SELECT pid FROM pg_stat_replication EXCEPT SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical'"
+)
 _KEPT_ROLES = (
     "these revoked PostgreSQL users own objects, so they stay as disabled roles, which can break pg_dump and GRANT ON "
     "ALL TABLES (review the objects, and then run REASSIGN OWNED, DROP OWNED and DROP ROLE as a superuser)"
@@ -195,6 +198,12 @@ class PostgreSql(DatabaseServer):
                 is_closed = False
         await self.drop(statements, username)
         return is_closed
+
+    async def has_replicas(self) -> bool:
+        try:
+            return bool(await self._query(_STANDBYS))
+        except Refused:  # The root user may not see them.
+            return True
 
     async def set_credential(self, statements: Sequence[str], username: str, credential: Credential) -> None:
         """Set a user's password with ``statements``, or with the default statement. For the root user, later

@@ -35,6 +35,7 @@ _UNLISTED_NODES_WARNING = (
     "there are at least {most} nodes, and Redis does not copy users from one to another: name all of them in host, "
     "separated by commas. Otherwise, a user that was removed may still be able to log in after a fail-over"
 )
+_TERRAFORM_UNSET = "0"  # what Terraform's provider sends for an omitted ca_cert
 _NO_ACL_FILE = "not configured to use an ACL file"
 _UNSAVED = (
     "Redis has not saved the changes to these users, so a restart can bring back their old passwords (set aclfile, "
@@ -81,8 +82,10 @@ class Redis(DatabaseServer):
             parse_host_port(host.strip(), settings.port) for host in settings.host.split(",") if host.strip()
         ]
         self._root = RootUser(settings.username, settings.password)
-        tls = settings.tls or settings.insecure_tls or bool(settings.ca_cert)
-        self._tls = tls_context(settings.ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
+        self.derived_settings = _derived_settings(settings, self._nodes)
+        ca_cert = "" if settings.ca_cert == _TERRAFORM_UNSET else settings.ca_cert
+        tls = settings.tls or settings.insecure_tls or bool(ca_cert)
+        self._tls = tls_context(ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None
         # Users can take all of a node's connections, so one stays open for their revocation.
         self._reserves: dict[Node, Connection] = {}
         self._reserve_locks = {node: asyncio.Lock() for node in self._nodes}
@@ -149,8 +152,8 @@ class Redis(DatabaseServer):
                 save=True,
                 new_root_password=new_root_password,
             )
-        if any(outcome != "saved" for _, outcome in replies):
-            await self.report_leftover(_UNSAVED, username)
+        is_saved = all(outcome == "saved" for _, outcome in replies)
+        await (self.resolve_leftover if is_saved else self.report_leftover)(_UNSAVED, username)
 
     async def close(self) -> None:
         while self._reserves:
@@ -246,6 +249,17 @@ class Redis(DatabaseServer):
             await connection.disconnect(nowait=True)
             raise
         return connection
+
+
+def _derived_settings(settings: Settings, nodes: Sequence[Node]) -> list[tuple[str, list[str], str]]:
+    """Vault's plugin takes one host without a port, and has no default port."""
+    derived = [("host", [host for text in settings.host.split(",") if (host := text.strip())], "host")]
+    for port in {port for _, port in nodes}:
+        if port != settings.port:
+            derived.append(("port", [str(port)], "host"))
+        elif "port" not in settings.given:
+            derived.append(("port", [str(port)], ""))
+    return derived
 
 
 async def _execute(connection: Connection, command: Sequence[str], *, optional: bool) -> Any:

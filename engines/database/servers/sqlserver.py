@@ -124,7 +124,7 @@ class SqlServer(BlockingServer):
 
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
         await self.drop(statements, username)
-        return not statements  # Only the default statements are known to close the sessions.
+        return not (statements or self._contained)  # Only the default for logins is known to close the sessions.
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the login or contained user with ``statements``, or in the default way if there are none. Does nothing

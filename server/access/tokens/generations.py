@@ -96,6 +96,15 @@ class Generation(StoredRecord):
     def spares(self, hash_: str) -> bool:
         return any(hash_ in cutoff.spared for cutoff in self.cutoffs)
 
+    def has_locked_out(self, hash_: str, since: float) -> bool:
+        """Return whether a revocation after the time ``since`` was meant to end all access of a token.
+
+        A user's change of their own password is not. Only that is limited to one mount and also spares a session.
+        """
+        return not self.spares(hash_) and any(
+            cutoff.number > since * 1000 and not (cutoff.mount and cutoff.spared) for cutoff in self.cutoffs
+        )
+
     def next(
         self, now: float, points: Mapping[str, str] = ALL_MOUNTS, spared: Collection[str] = (), login: str = ""
     ) -> Generation:

@@ -206,3 +206,11 @@ async def test_a_namespace_learns_nothing_about_the_files_of_the_server(tmp_path
     assert (details["client_cert"], "client_key" in details) == (texts[1], False)
     await configure("", f"{tmp_path}/../{tmp_path.name}/ca.pem")
     await server.seal()
+
+
+async def test_an_unverified_connection_can_be_reset_while_its_database_is_down():
+    server = await Server().start(("database",))
+    settings = {"plugin_name": PLUGIN, "connection_url": f"postgres://root@{REFUSING_ADDRESS}/x"}
+    await server.call("update", "database/config/pg", settings | {"verify_connection": False})
+    assert (await server.call("update", "database/reset/pg")).data is None
+    await server.seal()

@@ -62,7 +62,7 @@ async def test_everything_is_revoked_when_the_response_arrives(server):
             await server.call("read", path)
 
 
-@pytest.mark.parametrize("action", ["offboard", "reset-password", "delete", "logout", "own-password"])
+@pytest.mark.parametrize("action", ["offboard", "reset-password", "delete", "logout", "own-password", "other-login"])
 async def test_an_engine_learns_whether_the_holder_of_a_lease_has_lost_access(server, monkeypatch, action):
     async def revoke(engine, request, lease):
         received.append(lease.is_holder_revoked)
@@ -73,16 +73,17 @@ async def test_an_engine_learns_whether_the_holder_of_a_lease_has_lost_access(se
     await server.call("update", "ssh/creds/nas", {"ip": "10.0.0.7"}, session)
     monkeypatch.setattr(Ssh, "revoke", revoke)
     monkeypatch.setattr(type(server.tenant.leases), "is_external", lambda *_: True)
-    if action == "own-password":  # which spares this session
+    if action in ("own-password", "other-login"):  # The change spares the session that makes it.
+        changer = session if action == "own-password" else await log_in(server, "ann")
         change = {"password": PASSWORD, "new_password": "new"}
-        await server.call("update", "auth/userpass/users/ann/change-password", change, session)
+        await server.call("update", "auth/userpass/users/ann/change-password", change, changer)
     elif action == "delete":
         await server.call("delete", entity)
     elif action != "logout":
         assert ("leftovers" in (await server.call("update", f"{entity}/{action}")).data) == (action == "offboard")
     await server.call("update", "auth/token/revoke", {"token": session})
     await server.reap()
-    assert received == [action not in ("logout", "own-password")]
+    assert received == [action not in ("logout", "own-password", "other-login")]
 
 
 async def test_a_lease_in_a_child_namespace_is_not_reported_as_revoked_while_it_works(server, monkeypatch):

@@ -158,3 +158,9 @@ async def test_error_names_the_unreachable_cluster():
 def test_invalid_settings_are_rejected(settings, message):
     with pytest.raises(InvalidRequest, match=message):
         Cassandra({**SETTINGS, **settings})
+
+
+async def test_sessions_are_not_reported_as_closed(server, create):
+    await server.create(create, "someone", Credential("Password-1"), 0)
+    assert not await server.drop_and_disconnect((), "someone")
+    assert not await server.exists("someone")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from unittest.mock import AsyncMock
 
 import orjson
 import pytest
@@ -30,6 +31,7 @@ class FakeSearchServer:
         self.users = {"root": {"password": "First-root"}}
         self.roles: dict[str, object] = {}
         self.versions = {"internalusers": 0, "roles": 0}
+        self.api_keys = []
         self.conflicts = 0
         self.meeting: asyncio.Barrier | None = None  # makes the next changes overlap
         self.busy = 0  # the number of upcoming requests that get a 429
@@ -61,6 +63,9 @@ class FakeSearchServer:
         path = request.path.removeprefix("/_security/")
         if path == "_authenticate":
             return web.json_response({})
+        if (request.method, path) == ("GET", "api_key"):
+            keys = [key for key in self.api_keys if key["username"] == request.query["username"]]
+            return web.json_response({"api_keys": keys})
         kind, name, rest = (*path.split("/", 2), "")[:3]
         collection = {"user": self.users, "role": self.roles}[kind]
         payload = orjson.loads(body) if body else {}
@@ -255,3 +260,14 @@ async def test_a_user_is_deleted_even_if_its_role_cannot_be(database, server, cr
     with pytest.raises(DatabaseFailed, match="unauthorized"):
         await server.drop((), "someone")
     assert "someone" not in database.users
+
+
+@pytest.mark.parametrize("database", ["Elasticsearch"], indirect=True)
+async def test_api_keys_that_outlive_their_user_are_reported(database, server):
+    database.api_keys = [{"username": "a&b", "invalidated": False}, {"username": "old", "invalidated": True}]
+    server.report_leftover = AsyncMock()
+    for name in ("a&b", "old", "none"):
+        await server.create([CREATE], name, Credential("password"), 0)
+        await server.drop_and_disconnect((), name)
+    assert [call.args[1] for call in server.report_leftover.await_args_list] == ["a&b"]
+    assert list(database.users) == ["root"]

@@ -91,7 +91,10 @@ class FakeMongoClient:
                 self.users[user][0] = password
             case {"dropUser": _}:
                 del self.users[user]
-            case {"connectionStatus": 1} | "ping":
+            case {"connectionStatus": 1}:
+                privilege = {"resource": {"db": "", "collection": ""}, "actions": ["createUser"]}
+                return {"authInfo": {"authenticatedUserPrivileges": [privilege]}, "ok": 1}
+            case "ping":
                 pass
             case _:
                 raise OperationFailure(f"no such command: {command}", 59)
@@ -332,3 +335,34 @@ async def test_a_revoked_user_loses_its_session_but_not_its_data(database):
             await writer.shop.orders.find_one()
         assert await reader.shop.orders.find_one() == {"_id": 1}
     await server.close()
+
+
+@pytest.mark.peer
+async def test_a_user_is_dropped_from_another_database_than_that_of_the_url(database):
+    admin = MongoDb(database.settings)
+    roles = '{"db": "shop", "roles": ["userAdmin", {"role": "userAdmin", "db": "wiki"}]}'
+    await admin.create([roles], "warden", Credential("first"), 0)
+    url = database.settings["connection_url"] + "shop"
+    user_admin = MongoDb({"connection_url": url, "username": "warden", "password": "first"})
+    await user_admin.create(['{"db": "wiki", "roles": ["read"]}'], "editor", Credential("old"), 0)
+    await user_admin.drop((), "editor")
+    assert not await admin.exists("editor")
+    await admin.drop((), "warden")
+    for server in (admin, user_admin):
+        await server.close()
+
+
+async def test_a_stored_option_that_the_driver_ignores_is_a_problem_until_it_is_corrected(users):
+    async def configure(option):
+        url = SETTINGS["connection_url"] + option
+        settings = SETTINGS | {"plugin_name": "mongodb-database-plugin", "connection_url": url}
+        await server.call("update", "database/config/mongo", settings)
+
+    server = await Server().start(("database",))
+    with patch.object(mongodb, "_ignored_tls_option", return_value=""):  # as in an earlier release
+        await configure("?tls=1")
+    await server.call("update", "database/reset/mongo")
+    assert "use tls=true" in str((await server.call("read", "sys/problems")).data)
+    await configure("?tls=true")
+    assert (await server.call("read", "sys/problems")).data["total"] == 0
+    await server.seal()

@@ -272,3 +272,32 @@ async def test_the_banner_of_another_service_is_not_quoted(banner):
         with pytest.raises(DatabaseFailed, match="not in the Redis protocol") as failed:
             await Redis({"host": "127.0.0.1", "port": port, "username": "a", "password": "b"}).verify()
     assert "internal" not in str(failed.value)
+
+
+async def test_terraforms_placeholder_for_an_omitted_certificate_does_not_enable_tls(database):
+    await Redis(database.settings | {"ca_cert": "0"}).verify()
+    with pytest.raises(InvalidRequest, match="ca_cert"):
+        Redis(database.settings | {"ca_cert": "/etc/ca.pem"})
+
+
+async def test_a_saved_rotation_ends_the_problem_of_an_unsaved_one(database, server):
+    async def problems():
+        return str((await caveau.call("read", "sys/problems")).data)
+
+    await server.create(['["+acl|setuser"]'], "rotator", Credential("first"), 0)
+    caveau = await Server().start(("database",))
+    root = {"username": "rotator", "password": "first", "plugin_name": "redis-database-plugin", "allowed_roles": "*"}
+    await caveau.call("update", "database/config/cache", database.settings | root)
+    for name in ("wiki", "blog"):
+        await server.create([RULES], name, Credential("first"), 0)
+        role = {"db_name": "cache", "username": name, "rotation_period": "24h"}
+        await caveau.call("update", f"database/static-roles/{name}", role)
+    await server.create(['["+acl"]'], "rotator", Credential("first"), 0)
+    for name in ("wiki", "blog"):
+        assert name in await problems()
+        await caveau.call("update", f"database/rotate-role/{name}")
+        assert name not in await problems()
+    assert "leftovers" not in await problems()
+    await caveau.seal()
+    for name in ("rotator", "wiki", "blog"):
+        await server.drop((), name)

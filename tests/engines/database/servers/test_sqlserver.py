@@ -257,3 +257,10 @@ async def test_a_user_is_disabled_if_the_revocation_fails(database, kind):
     with pytest.raises(DatabaseFailed, match="does not exist"):
         await server.drop([f"DROP {kind} [nobody]"], "someone")
     assert not await server.can_log_in("someone", "Password-1")
+
+
+async def test_the_sessions_of_a_contained_user_are_not_reported_as_closed(database):
+    server = SqlServer({**database.settings("encrypt=disable&database=shop", "owner"), "contained_db": True})
+    await server.create(["CREATE USER [someone] WITH PASSWORD = 'Password-1'"], "someone", Credential(), 0)
+    assert not await server.drop_and_disconnect((), "someone")
+    assert not await server.exists("someone")
