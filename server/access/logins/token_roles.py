@@ -23,6 +23,12 @@ TOKEN_TYPES = ("", "service", "batch", "default-service", "default-batch")
 _SUFFIX = re.compile(r"\w[\w.-]+\w", re.ASCII)
 
 
+def _is_valid_suffix(suffix: str) -> bool:
+    """As in Vault, a part must match. The rest must be a path that a revocation by prefix can name."""
+    segments = suffix.split("/")
+    return suffix.isprintable() and all(each.strip(". ") for each in segments) and bool(_SUFFIX.search(suffix))
+
+
 class RoleName(Params):
     role_name: Annotated[str, Field("Name of the token role.")]
 
@@ -100,7 +106,7 @@ class Role(Settings):
         """
         if self.token_type not in TOKEN_TYPES:
             raise InvalidRequest(f"invalid 'token_type' value \"{self.token_type[:64]}\"")
-        if self.path_suffix and not _SUFFIX.fullmatch(self.path_suffix):
+        if self.path_suffix and not _is_valid_suffix(self.path_suffix):
             raise InvalidRequest("given role path suffix contains invalid characters; must match \\w[\\w-.]+\\w")
         if self.token_num_uses < 0:
             raise InvalidRequest("error parsing role fields: 'token_num_uses' cannot be negative")

@@ -216,6 +216,7 @@ async def test_no_default_policy_applies_to_role_tokens(server, maker, lists):
         ({"renewable": False}, {"renewable": True}, {"renewable": False}),
         ({}, {"renewable": False}, {"renewable": False}),
         ({"path_suffix": "abc"}, {}, {"path": "auth/token/create/r/abc"}),
+        ({"path_suffix": "team/v1"}, {}, {"path": "auth/token/create/r/team/v1"}),
         ({"token_type": "batch", "orphan": True, "renewable": False}, {"type": "service"}, {"type": "batch"}),
         ({"token_type": "service"}, {"type": "batch"}, {"type": "service"}),
         ({"token_type": "default-batch"}, {}, {"type": "batch"}),
@@ -296,7 +297,7 @@ async def test_a_role_is_shown_as_it_was_written(server):
     [
         {"token_type": "x"}, {"token_period": "x"}, {"token_period": "-1h"}, {"token_num_uses": -1},
         {"token_bound_cidrs": ["x"]}, {"token_bound_cidrs": ["1.2.3.4/99"]}, {"path_suffix": "../x"},
-        {"path_suffix": "a/b"}, {"path_suffix": "a\nb"}, {"token_type": "batch"},
+        {"path_suffix": "a/b"}, {"path_suffix": "abc\nb"}, {"path_suffix": "abc/../d"}, {"token_type": "batch"},
         {"token_type": "batch", "orphan": True}, {"token_type": "batch", "orphan": True, "renewable": False,
                                                   "token_period": "1h"},
         {"token_type": "batch", "orphan": True, "renewable": False, "token_num_uses": 1},
