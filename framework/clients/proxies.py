@@ -6,6 +6,7 @@ import errno
 import os
 from base64 import b64encode
 from contextlib import suppress
+from functools import cache
 from itertools import chain
 from urllib.parse import SplitResult, unquote, urlsplit
 
@@ -54,9 +55,19 @@ def supported_proxy(url: str, *, by_default: bool = True, supports_tls: bool = T
                 return proxy
             # Python's urllib opens tunnels without TLS, so many plain proxies are configured as https://.
             if parts.username is None:
+                _warn_about_missing_tls(parts.netloc)
                 return f"http://{parts.netloc}{'' if parts.port else ':443'}"
     variable = f"{urlsplit(url).scheme.upper()}_PROXY"
     raise OSError(errno.EPROTONOSUPPORT, f"the proxy in {variable} is not supported: use the form http://HOST:PORT")
+
+
+@cache
+def _warn_about_missing_tls(proxy: str) -> None:
+    import logging  # The CLI imports this module, and does not log.
+
+    logging.getLogger(__name__).warning(
+        "tunnels and audit entries go to the proxy %s without TLS, although its URL starts with https://", proxy
+    )
 
 
 def proxy_variable(name: str) -> str:

@@ -103,7 +103,9 @@ async def test_nothing_is_sent_if_the_proxy_is_not_supported(service, monkeypatc
     [("https", "", b"CO"), ("https", "ann:s3cret@", b""), ("http", "ann:s3cret@", b"\x16\x03")],
     ids=["plain tunnel", "rejected", "TLS handshake"],
 )
-async def test_an_https_proxy_gets_no_credentials_without_tls(monkeypatch, tmp_path, kind, scheme, credentials, start):
+async def test_an_https_proxy_gets_no_credentials_without_tls(
+    monkeypatch, tmp_path, caplog, kind, scheme, credentials, start
+):
     received, client = bytearray(), kind()
 
     async def record(reader, writer):
@@ -120,3 +122,4 @@ async def test_an_https_proxy_gets_no_credentials_without_tls(monkeypatch, tmp_p
             await client.request("GET", f"{scheme}://0.0.0.0:{port}/a")
         await client.close()
     assert (received[:2], b"authorization" in received.lower()) == (start, False)
+    assert (f"{port} without TLS" in caplog.text) == (start == b"CO")
