@@ -69,3 +69,10 @@ def test_values_are_current_and_within_the_limit():
                 assert cache.get(key) == (latest[key] if latest[key] < 20 else None)
         drop_idle_entries(step / 5)
     assert 500 < sum(cache.get(key) or 0 for key in range(300)) <= 1000
+
+
+def test_clearing_drops_idle_entries_too():
+    cache = fill(RecentCache(1000), 500)
+    drop_idle_entries(0)
+    cache.clear()
+    assert (cache.get(7), len(cache)) == (None, 0)
