@@ -169,3 +169,20 @@ def test_large_text_on_a_phone_leaves_the_menu_in_reach(page, client, page_serve
     client.sys.disable_secrets_engine("home-ca")
     client.delete("secret/metadata/post")
     client.delete(f"secret/metadata/{long}/{long}")
+
+
+@pytest.mark.parametrize("buttons", [("Restore this version", "Save as version 3"), ("Edit", "Save")])
+def test_an_old_version_becomes_the_latest_again(page, client, buttons):
+    name = f"typo-{buttons[0][0]}"
+    for key in ("API_KEY", "API_KYE"):
+        client.write_data(f"secret/data/{name}", data={"data": {key: "1"}})
+    page.run(f"location.hash = '#/secrets/secret/{name}'")
+    page.click("Tools")
+    page.click("Show versions")
+    page.wait_for_text("Version 1")
+    page.run("document.querySelector('.versions li:last-child button').click()")
+    page.wait_for_text("the latest is 2")
+    for label in buttons:
+        page.click(label)
+    page.wait_for_text("Version 3,")
+    assert client.read(f"secret/data/{name}")["data"]["data"] == {"API_KEY": "1"}

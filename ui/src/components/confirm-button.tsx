@@ -1,5 +1,5 @@
 import type { LucideIcon } from "lucide-preact";
-import type { JSX } from "preact";
+import type { ComponentChildren, JSX } from "preact";
 import { DialogButton } from "./dialog-button";
 import { Form } from "./form";
 
@@ -9,15 +9,18 @@ interface Props {
   action: () => Promise<unknown>;
   /** If set, the button shows only this icon. */
   icon?: LucideIcon;
+  /** Shown below the question. */
+  details?: ComponentChildren;
 }
 
 /** Renders a button for a destructive action, which runs after the user confirms `question` in a dialog. */
-export function ConfirmButton({ label, question, action, icon }: Props): JSX.Element {
+export function ConfirmButton({ label, question, action, icon, details }: Props): JSX.Element {
   return (
     <DialogButton label={label} icon={icon} iconOnly={Boolean(icon)} kind={icon ? "bare danger" : "danger"}>
       {(close) => (
         <>
           <p>{question}</p>
+          {details}
           <Form submitLabel={label} danger action={() => action().then(close)} onCancel={close} />
         </>
       )}

@@ -5,6 +5,7 @@ import { showToast } from "../components/toast";
 import { describeRetention } from "../format";
 import { navigate } from "../router";
 import { verbatim } from "../translation";
+import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
 import {
   deleteAllVersions,
@@ -61,11 +62,13 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
     showToast(`${title} deleted.`, kv.retentionSeconds && may.restore ? undo : undefined);
     onDeleted();
   };
+  const details = isOldVersion ? null : <AffectedProjects paths={[kv.path + name]} action="delete" />;
   if (allVersions) {
     return (
       <ConfirmButton
         label={kv.retentionSeconds ? "Delete" : "Delete permanently"}
         action={ifUnchanged(deleteAll)}
+        details={details}
         question={`Delete this secret and all its versions? ${describeRetention(kv.retentionSeconds, may.restore)}`}
       />
     );
@@ -75,6 +78,7 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
     <ConfirmButton
       label={isOldVersion ? `Delete version ${version}` : "Delete"}
       action={isOldVersion ? deleteVersion : ifUnchanged(deleteVersion)}
+      details={details}
       question={kv.versioned ? `Delete ${target}? It can be restored.` : "Permanently delete this secret?"}
     />
   );

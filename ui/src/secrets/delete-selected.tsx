@@ -5,6 +5,7 @@ import { showToast } from "../components/toast";
 import { errorText } from "../error-text";
 import { describeRetention } from "../format";
 import { verbatim } from "../translation";
+import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
 import { deleteAllVersions, deleteLatestVersion, restoreDeletedSecret, shouldDeleteAllVersions } from "./secrets-api";
 
@@ -47,6 +48,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
         label={`Delete ${count}`}
         question={`Delete ${verbatim(names.map((name) => name.split("/").pop()).join(", "))}? ${retentionNote}`}
         action={deleteSelected}
+        details={<AffectedProjects paths={names.map((name) => kv.path + name)} action="delete" />}
       />
     </div>
   );

@@ -9,6 +9,8 @@ import { Form } from "../components/form";
 import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
+import { AffectedProjects } from "./affected-projects";
+import { changedDatabasePasswords } from "./database-passwords";
 import { diffSecrets, mergeChanges } from "./diff";
 import { DiffTable } from "./diff-table";
 import { ImportDotenvDialog } from "./dotenv-transfer";
@@ -31,6 +33,10 @@ interface Props {
   kv: KvMount;
   name: string;
   secret: StoredSecret;
+  /** The version that saving replaces. It differs from `secret` if the user starts from an older one. */
+  latest: StoredSecret;
+  /** Whether to offer only saving the values of `secret` as a new version. */
+  restores: boolean;
   /** The key for which the password generator opens initially, or "". */
   rotateKey: string;
   onDone: () => void;
@@ -38,15 +44,15 @@ interface Props {
 }
 
 /** Edits a secret as rows or JSON. After a concurrent write, it merges the user's changes and shows them for review. */
-export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: Props): JSX.Element {
-  const [base, setBase] = useState<Pick<StoredSecret, "data" | "latestVersion">>(secret);
+export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, onDone, onCancel }: Props): JSX.Element {
+  const [base, setBase] = useState<Pick<StoredSecret, "data" | "latestVersion">>(latest);
   const before = base.data ?? {};
-  const hasConflict = base !== secret;
-  const [initialRows] = useState(() => (secret.data ? dataToRows(before) : SUGGESTED_ROWS));
+  const hasConflict = base !== latest;
+  const [initialRows] = useState(() => (secret.data ? dataToRows(secret.data) : SUGGESTED_ROWS));
   const [rows, setRows] = useState(initialRows);
   const [json, setJson] = useState<string | null>(null);
   const [visible, setVisible] = useState(!secret.data);
-  const [preview, setPreview] = useState<Data | null>(null);
+  const [preview, setPreview] = useState(restores ? secret.data : null);
   const [replace, setReplace] = useState(false);
   const [generatorRowIndex, setGeneratorRowIndex] = useState(
     rotateKey ? initialRows.findIndex(({ key }) => key === rotateKey) : -1,
@@ -54,7 +60,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
   const [importing, setImporting] = useState(false);
   const [saved, setSaved] = useState(false);
   useUnsavedChangesWarning(!saved && (rows !== initialRows || json !== null));
-  const [filterField, isShown] = useKeyFilter(Object.keys(before));
+  const [filterField, isShown] = useKeyFilter(Object.keys(secret.data ?? {}));
   // A row that the user has changed stays visible, even while its key is being typed.
   const isRowShown = (row: EditorRow): boolean =>
     isShown(row.key) || !initialRows.some(({ key, text }) => key === row.key && text === row.text);
@@ -70,6 +76,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
       showToast("No changes to save.");
       return hasConflict ? onDone() : onCancel();
     }
+    if (!preview && changedDatabasePasswords(before, data).length) return setPreview(data);
     const conflicting = secret.writeOnly
       ? await writeSecretWithoutReading(kv, name, data, replace, secret.may)
       : await writeSecret(kv, name, data, base);
@@ -90,6 +97,8 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
     setJson(null);
   };
   const row = rows[generatorRowIndex];
+  const passwords = preview ? changedDatabasePasswords(before, preview) : [];
+  const affectedProjects = <AffectedProjects paths={[kv.path + name]} action="save" />;
   return (
     <>
       {preview ? (
@@ -101,10 +110,17 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
             </p>
           ) : null}
           <DiffTable title="Changes" headers={["Current", "New"]} before={before} after={preview} />
+          {passwords.length ? (
+            <p class="problem" role="alert">
+              Change {verbatim(passwords.join(", "))} in the database too, for example with ALTER USER. A database
+              container reads this password only at its first start, so applications cannot log in until the two match.
+            </p>
+          ) : null}
+          {affectedProjects}
           <Form
             action={() => save(preview)}
             submitLabel={kv.versioned ? `Save as version ${base.latestVersion + 1}` : "Save changes"}
-            onCancel={() => setPreview(null)}
+            onCancel={restores ? onCancel : () => setPreview(null)}
             cancelLabel="Back"
           />
         </>
@@ -171,6 +187,7 @@ export function SecretEditor({ kv, name, secret, rotateKey, onDone, onCancel }: 
               onClick={() => setVisible(!visible)}
             />
           ) : null}
+          {preview ? null : affectedProjects}
         </Form>
       </div>
       {importing ? (

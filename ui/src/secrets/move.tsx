@@ -11,6 +11,7 @@ import { WarningList } from "../components/warning-list";
 import { navigate } from "../router";
 import { serverText, verbatim } from "../translation";
 import { findWritableLocations, formatLocation } from "./accessible-paths";
+import { AffectedProjects } from "./affected-projects";
 import { moveFavourites } from "./favourites";
 import { listKvMounts, toKvMount } from "./kv";
 
@@ -114,7 +115,9 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
         hint="Start the path with the name of a mount. All versions and notes are included."
       />
       <WarningList warnings={shownWarnings} />
-      {mayMove ? null : (
+      {mayMove ? (
+        <AffectedProjects paths={[path]} action="move" />
+      ) : (
         <p class="quiet">You cannot move or rename this item, because you do not have permission to delete it.</p>
       )}
     </Form>

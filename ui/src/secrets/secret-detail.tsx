@@ -1,4 +1,4 @@
-import { Braces, ChevronLeft, History, List, Pencil, Share2, Terminal } from "lucide-preact";
+import { Braces, ChevronLeft, History, List, Pencil, Share2, Terminal, Undo2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ActionMenu } from "../components/action-menu";
@@ -45,10 +45,18 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
   const [editing, setEditing] = useState<string | null>(null);
   const [showVersions, setShowVersions] = useState(false);
   const [showJson, setShowJson] = useState(false);
-  const query = useQuery(() => readSecret(kv, name, version), [version]);
+  const [restoring, setRestoring] = useState(false);
+  const query = useQuery(async () => {
+    const secret = await readSecret(kv, name, version);
+    return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
+  }, [version]);
+  const closeEditor = (): void => {
+    setEditing(null);
+    setRestoring(false);
+  };
   useEffect(focusContent, []); // the first secret opened in a mount renders after the route change
   const refresh = (): void => {
-    setEditing(null);
+    closeEditor();
     setVersion(0);
     query.reload();
     onChanged();
@@ -68,11 +76,12 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
       </a>
       {query.error ? <PageTitle text={title} /> : null}
       <QueryResult query={query}>
-        {(secret) => {
+        {({ secret, latest }) => {
           const mayRemove = kv.versioned ? secret.may.deleteMetadata : secret.may.deleteNewest;
           const mayMove = mayRemove && secret.may.create;
           if (
             editing !== null ||
+            restoring ||
             secret.writeOnly ||
             (!secret.latestVersion && secret.may.write && !secret.restorableUntil)
           ) {
@@ -96,9 +105,11 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                   kv={kv}
                   name={name}
                   secret={secret}
+                  latest={latest}
+                  restores={restoring}
                   rotateKey={editing ?? ""}
                   onDone={secret.writeOnly ? backToFolder : refresh}
-                  onCancel={secret.latestVersion && !secret.writeOnly ? () => setEditing(null) : backToFolder}
+                  onCancel={secret.latestVersion && !secret.writeOnly ? closeEditor : backToFolder}
                 />
               </>
             );
@@ -117,6 +128,9 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                   </a>
                 ) : null}
                 {secret.latestVersion ? <GrantAccessButton kv={kv} path={name} /> : null}
+                {mayEdit && secret.data && secret !== latest ? (
+                  <Button label="Restore this version" icon={Undo2} onClick={() => setRestoring(true)} />
+                ) : null}
                 {mayEdit ? (
                   <Button
                     label={secret.data ? "Edit" : secret.latestVersion ? "Create new version" : "Create new secret"}
@@ -163,6 +177,7 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
                   </ActionMenu>
                 ) : null}
               </PageTitle>
+              <SecretDeliveries path={kv.path + name} version={secret.data ? secret.latestVersion : 0} />
               {secret.data ? (
                 <SecretValues
                   key={secret.version}
@@ -182,7 +197,6 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
               {showVersions || needsVersions ? (
                 <VersionHistory kv={kv} name={name} secret={secret} onSelectVersion={setVersion} onChanged={refresh} />
               ) : null}
-              <SecretDeliveries path={kv.path + name} version={secret.data ? secret.latestVersion : 0} />
               {secret.latestVersion ? <SecretReaders path={kv.apiPath("data", name)} /> : null}
               <div class="buttons">
                 <DeleteSecretButton kv={kv} name={name} secret={secret} onChanged={refresh} onDeleted={backToFolder} />

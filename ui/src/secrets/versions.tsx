@@ -8,6 +8,7 @@ import { Card } from "../components/card";
 import { ConfirmButton } from "../components/confirm-button";
 import { Form } from "../components/form";
 import { formatDateTime } from "../format";
+import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
 import { isDeleted, type StoredSecret } from "./secrets-api";
 import { VersionComparison } from "./version-comparison";
@@ -70,6 +71,9 @@ export function VersionHistory({ kv, name, secret, onSelectVersion, onChanged }:
                 icon={Trash2}
                 question={`Destroy version ${number}? This cannot be undone.`}
                 action={versionAction("destroy", number)}
+                details={
+                  number === secret.latestVersion && <AffectedProjects paths={[kv.path + name]} action="delete" />
+                }
               />
             ) : null}
           </li>
