@@ -36,9 +36,13 @@ def foreground_group() -> int | None:
 
 
 class InheritedSignals:
-    """The signals that are blocked or ignored, as under ``nohup``. Create it before changing either."""
+    """The signals that are blocked or ignored, as under ``nohup``. Create it before changing either.
 
-    def __init__(self) -> None:
+    The child can always receive the ``configured`` signals. A shell could not even trap one that it inherits ignored.
+    """
+
+    def __init__(self, *configured: int) -> None:
+        self._configured = configured
         self._blocked = signal.pthread_sigmask(signal.SIG_BLOCK, ())
         candidates = signal.SIGHUP, signal.SIGINT, signal.SIGQUIT
         self.ignored = {number for number in candidates if signal.getsignal(number) == signal.SIG_IGN}
@@ -46,8 +50,8 @@ class InheritedSignals:
     def restore(self) -> None:
         """This runs between fork and exec, so it must not take a lock."""
         for number in self.ignored:
-            signal.signal(number, signal.SIG_IGN)
-        signal.pthread_sigmask(signal.SIG_SETMASK, self._blocked)
+            signal.signal(number, signal.SIG_DFL if number in self._configured else signal.SIG_IGN)
+        signal.pthread_sigmask(signal.SIG_SETMASK, self._blocked.difference(self._configured))
 
 
 class InheritedInput:

@@ -61,7 +61,8 @@ class Supervisor:
     ) -> None:
         self._config, self._on_exit = config, on_exit
         self._change_signal, self._reruns = change_signal, reruns
-        self.inherited_signals, self._input = InheritedSignals(), InheritedInput()
+        self.inherited_signals = InheritedSignals(change_signal, config.restart_stop_signal)
+        self._input = InheritedInput()
         # A shell does not forward signals, so its commands get them too. A process group of its own also covers those
         # in the background, but could not read from a terminal.
         self._uses_shell = config.command[:2] == ("/bin/sh", "-c")

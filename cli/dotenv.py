@@ -87,10 +87,7 @@ def parse(
     ``warn`` is called once if some values include text that other tools read as a comment, and once with the names
     that ``skip_unresolved`` has omitted instead of raising UnresolvedError.
     """
-    text = text.removeprefix("\ufeff")
-    if "\n" not in text.strip() and "\r" in without_quoted_values(text.strip()):
-        text = text.replace("\r", "\n")
-    parser = _Parser(text, skip_unresolved)
+    parser = _Parser(_normalized(text), skip_unresolved)
     variables = parser.parse()
     if parser.skipped_names:
         warn(f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}")
@@ -144,8 +141,8 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
     So is a reference that yields the wanted value. A text that cannot be parsed is replaced as a whole.
     Raises DotenvError as `render` and `render_raw` do.
     """
-    write = render_raw if raw else render
-    fresh, text = write(variables), text.removeprefix("\ufeff")
+    write = render_raw if raw else _render_portably
+    fresh, text = write(variables), _normalized(text)
     try:
         assignments = _raw_assignments(text) if raw else _Parser(text, True, variables).parse_assignments()
         parts, position = [], 0
@@ -168,17 +165,46 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
         return fresh
 
 
-def contradicted_references(text: str, variables: Mapping[str, str]) -> list[str]:
-    """Return the names whose references `update` would replace, because they yield another value.
+def contradicted_references(text: str, variables: Mapping[str, str]) -> dict[str, str | None]:
+    """Return the names whose references `update` would replace, each with the other value that they yield.
 
     Raises DotenvError.
     """
-    assignments = _Parser(text, True, variables).parse_assignments()
-    return [each.name for each in assignments if each.has_reference and each.value != variables.get(each.name)]
+    references = [
+        each for each in _Parser(_normalized(text), True, variables).parse_assignments() if each.has_reference
+    ]
+    return {each.name: each.value for each in references if each.value != variables.get(each.name)}
+
+
+def compose_only_names(variables: Mapping[str, str]) -> list[str]:
+    """Return the names whose values `update` has to write with an escape that systemd and shells do not decode."""
+    return [name for name, value in variables.items() if _quote_portably(value) is None]
 
 
 def quoted_names(variables: Mapping[str, str]) -> list[str]:
     return [name for name, value in variables.items() if _quote(value) != value]
+
+
+def _normalized(text: str) -> str:
+    text = text.removeprefix("\ufeff")
+    has_cr_endings = "\n" not in text.strip() and "\r" in without_quoted_values(text.strip())
+    return text.replace("\r", "\n") if has_cr_endings else text
+
+
+def _render_portably(variables: Mapping[str, str]) -> str:
+    render(variables)  # rejects what is unsafe
+    return "".join(f"{name}={_quote_portably(value) or _quote(value)}\n" for name, value in variables.items())
+
+
+def _quote_portably(value: str) -> str | None:
+    """Return a form that Compose, systemd and shells all read as this value, if there is one. It may span lines."""
+    if not _NEEDS_QUOTES.search(value):
+        return value
+    if "\r" in value or "\0" in value:
+        return None
+    if "`" in value:  # In double quotes, a shell needs a backslash before it, which Compose would keep.
+        return None if "'" in value or value.endswith("\\") else f"'{value}'"
+    return '"' + re.sub(r'["$\\]', r"\\\g<0>", value) + '"' if "'" in value or "\\" in value else f"'{value}'"
 
 
 def _raw_assignments(text: str) -> list[_Assignment]:

@@ -1,5 +1,6 @@
 """``caveau sync``, which keeps the files of a host's projects current.
 
-``passes`` visits each project. It loads the ``project`` file, reads the secrets from the ``source``, makes a ``plan``,
-carries that out in ``delivery``, and runs the ``hooks``. The ``state`` lets the next pass continue after a crash.
+``passes`` makes a ``visit`` to each project, whose steps the pure functions of ``decisions`` choose. A visit loads the
+``project`` file, reads the secrets from the ``source``, makes a ``plan``, and carries that out in ``delivery``. It then
+updates the containers (``compose``) and runs the command. The ``state`` lets the next pass continue after a crash.
 """

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import re
 import shlex
 import subprocess
 from contextlib import closing, suppress
@@ -17,17 +19,22 @@ from ....cli.machine_credentials import default_machine, load_credential
 from ....framework.host.files import write_private
 from ..fields import unsafe_names
 from ..reading import canonical_path
+from .command_files import compose_files, require_trusted_commands
+from .compose.client import Compose
+from .compose.model import services_of
+from .compose.proof import survey
 from .delivery import deliver, finish
 from .errors import Outage, ProjectError
-from .hooks import compose_files, require_trusted_commands
 from .passes import Syncer
-from .plan import plan
+from .plan import Change, plan
+from .processes import Processes
 from .project import FILE_NAME, Project, load_project, read_source
 from .rendering import parse_env
 from .state import Record, State, is_service_running
 from .target import Target
 
 _FILE_FLAGS = ("file", "field", "template", "delimiters", "raw", "allow", "mode", "owner")
+_SERVICE_VARIABLES = re.compile(r"PATH|HOME|USER|LOGNAME|SHELL|LANG|XDG_RUNTIME_DIR|DOCKER_(HOST|CONTEXT|CONFIG)")
 _PROBE_TIMEOUT_SECONDS = 30
 
 
@@ -46,20 +53,23 @@ def add(run: Invocation) -> int:
                 project = load_project(directory, text)
                 require_trusted_commands(project)
                 secrets = {path: syncer.source(machine).read(path, state) for path in project.secrets}
-                changes = plan(project, state, secrets, "" if flags.get_bool("force") else "this command with -force")
+                force_command = "" if flags.get_bool("force") else "this command with -force"
+                changes = plan(project, state, syncer.source(machine), secrets, force_command)
+                for change in changes:
+                    _require_replaceable(directory, change)
             except (ProjectError, Outage) as error:
                 raise CommandError(f"Nothing was changed. {error}") from None
             if text is not None:
                 mode = project_file.stat().st_mode & 0o777 if project_file.exists() else 0o644
                 write_private(project_file.resolve(), text.encode(), mode)
-            deliver(project, state._replace(machine=machine), secrets, changes)
+            deliver(project, state._replace(machine=machine), secrets, changes, syncer.processes)
         if previous not in ("", machine):
             syncer.source(previous).report(syncer.states())
         if not syncer.run_pass([record]):
             raise CommandError("The project was added and its files are in place, but it is not current yet.")
         names = ", ".join(file.path for file in project.files)
         run.echo(f"Success! Caveau manages {names}. {FILE_NAME} has no secrets, so you can commit it.")
-        _describe_hooks(syncer, project)
+        _describe_updates(project, record.load())
     if not is_service_running():
         run.echo("To keep the files current, run this once on this host: caveau sync install")
     return 0
@@ -73,7 +83,7 @@ def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | Non
         if others and ".env" not in others and not flags.get_string("file"):  # No service may read a new .env.
             choices = " or ".join(shlex.quote(f"-file={name}") for name in others)
             raise ProjectError("config", f"There is no .env here. Add {choices}, or -file=.env to create it.")
-        return _preamble(bool(compose_files(directory)) and not flags.get_bool("raw")) + table
+        return _preamble([] if flags.get_bool("raw") else _find_compose(load_project(directory, table))) + table
     (new,) = load_project(directory, table).files
     for file in load_project(directory).files:
         if file.path == new.path:
@@ -113,31 +123,65 @@ def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:
     return "\n[[file]]\n" + "".join(lines)
 
 
-def _preamble(uses_compose: bool) -> str:
-    for words in (["docker", "compose"], ["docker-compose"]) if uses_compose else ():
+def _require_replaceable(directory: Path, change: Change) -> None:
+    """Rehearse the first rotation of a file that is taken over. Raises ProjectError."""
+    if change.old:
+        target = Target(directory, change.file.path)
+        try:
+            target.stage(change.new._replace(data=b""))
+        except ProjectError as error:
+            advice = "Make this user the owner of the file and its directory with chown, or add the project as root."
+            raise ProjectError("write", f"{error} {advice}") from None
+        finally:
+            target.discard()
+
+
+def _as_service(project: Project) -> Compose:
+    """Return a client without the variables of this shell, which the service and cron lack."""
+    environment = {name: value for name, value in os.environ.items() if _SERVICE_VARIABLES.fullmatch(name)}
+    return Compose(project, Processes(), environment)
+
+
+def _find_compose(project: Project) -> list[str]:
+    """Return the command with which the project was started, or would be. It is empty if Compose is not in use."""
+    if not any(project.directory.glob("*.y*ml")):
+        return []
+    for words in (["docker", "compose"], ["docker-compose"]):
         with suppress(OSError, subprocess.SubprocessError):
             version = subprocess.check_output(  # noqa: S603
                 [*words, "version"], stderr=subprocess.DEVNULL, timeout=_PROBE_TIMEOUT_SECONDS
             )
             if b"Docker Compose" in version:  # not version 1 or podman-compose
-                return f"# After a change, caveau sync recreates the running services.\ncompose = {json.dumps(words)}\n"
+                compose = _as_service(project._replace(compose=tuple(words)))
+                # Docker lists the newest first. Older containers may still have the labels of an earlier command.
+                containers = [each for each in compose.started_here() if each.directory == project.directory]
+                own = {project.directory / file.path for file in project.files}
+                containers.sort(key=lambda each: own.isdisjoint(each.env_files or [project.directory / ".env"]))
+                if containers:
+                    return compose.command_of(containers[0])
+                return words if compose_files(project.directory) else []
+    return []
+
+
+def _preamble(compose: list[str]) -> str:
+    if compose:
+        words = json.dumps(compose, ensure_ascii=False)
+        return f"# After a change, caveau sync recreates the running services that use it.\ncompose = {words}\n"
     return '# After a change, caveau sync can run a command:\n# command = ["systemctl", "try-restart", "NAME"]\n'
 
 
-def _describe_hooks(syncer: Syncer, project: Project) -> None:
-    """Show now whether Compose finds the project, and not at the first rotation."""
+def _describe_updates(project: Project, state: State) -> None:
+    """Show now whether the command reproduces the containers, and not at the first rotation."""
     if project.compose:
         try:
-            services = ", ".join(syncer.hooks.active_services(project, ()))
-        except ProjectError:
-            terminal.warn(f'A change cannot reach the containers until "{shlex.join(project.compose)} ps" works here.')
+            result = survey(_as_service(project), state)
+        except ProjectError as error:
+            terminal.warn(f"A change cannot reach the containers until Compose works here. {error}")
+            return
+        if result.obstacles:
+            terminal.warn(f"Until you correct this, a change will wait for you to restart:\n{result.explanation}")
         else:
-            print(f"A change recreates the running services, which are now: {services or 'none'}.")
-            if not services:
-                print(
-                    "If they are running, changes will not reach them, because Compose knows them by another name, "
-                    f'as after you rename the directory. Find it with "{shlex.join(project.compose)} ls", and add '
-                    f"-p or -f to compose in {FILE_NAME}."
-                )
+            services = ", ".join(services_of(result.wanted)) or "none"
+            print(f'A change runs "{shlex.join(project.compose)} up -d" for the running services, now: {services}.')
     elif not project.command:
         print(f"To restart a service after a change, set command in {FILE_NAME}.")

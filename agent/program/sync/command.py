@@ -152,7 +152,7 @@ SYNC = Command(
         Command(
             "remove", _handler(remove),
             "Stops managing a project, by default the one in the current directory. Its files and its caveau.toml\n"
-            "stay. The copies that -force has saved are deleted.",
+            "stay. The saved copies of earlier files are deleted.",
             summary="Stop managing a project, and keep its files", usage="[DIRECTORY...]", arity=_ANY, http=False,
         ),
         Command(

@@ -7,39 +7,64 @@ due. After a crash from there on, the next pass renames the remaining files, for
 from __future__ import annotations
 
 import shlex
+import stat
 import subprocess
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from ....cli import dotenv, terminal
+from .command_files import require_trusted_commands
+from .compose.client import Compose
+from .compose.model import real_paths
+from .compose.proof import prove
+from .errors import ProjectError
 from .plan import Change
-from .project import FILE_NAME, Project
-from .rendering import format_names, values_of
+from .processes import Processes, environment_without
+from .project import FILE_NAME, Project, load_project
+from .rendering import describe_edits, format_names, values_of
 from .source import Fetched
-from .state import Record, State, digest
+from .state import Record, State, digest, lock
 from .target import Content, Target
 
 _GIT_TIMEOUT_SECONDS = 10
 
 
-def deliver(project: Project, state: State, secrets: Mapping[str, Fetched], changes: Sequence[Change]) -> State:
+def deliver(
+    project: Project, state: State, secrets: Mapping[str, Fetched], changes: Sequence[Change], processes: Processes
+) -> State:
     """Carry out a plan, and return the state, which is saved. Raises ProjectError or OSError."""
     directory, record = project.directory, Record.of(project.directory)
     writes = [change for change in changes if change.new != change.old]
+    if news := [change for change in changes if change.is_news]:
+        paths = {*state.update.paths, *(change.file.path for change in news)}
+        names = set(state.update.variables).union(*(change.changed_names for change in news))
+        contents = {(directory / change.file.path).resolve(): change.new.data for change in writes}
+        has_old_files = all(change.replaces_delivered for change in news)
+        _prove_for_sharers(record, contents, processes, has_old_files)
+        state = _with_proof(project, state, contents, processes, has_old_files)
+        state = state._replace(update=state.update._replace(paths=sorted(paths), variables=sorted(names)))
+    baselines = {
+        each.file.path: state.baselines.get(each.file.path) if each in writes else each.baseline for each in changes
+    }
     committed = state._replace(
+        baselines={path: baseline for path, baseline in baselines.items() if baseline},
+        staged_baselines={change.file.path: change.baseline for change in writes},
         versions={path: secret.version for path, secret in secrets.items()},
         files={change.file.path: change.delivered for change in changes},
         staged={change.file.path: _digest_of(change.old) for change in writes},
-        is_command_due=state.is_command_due or any(change.is_news for change in changes),
+        is_command_due=state.is_command_due or bool(news),
         failure="",  # An earlier failure must not be reported while the command runs.
         message="",
     )
     try:
         for change in writes:
             Target(directory, change.file.path).stage(change.new)
-            if change.objection and change.old:
-                copy = record.keep_copy(change.file.path, change.old.data)
+            # Without versions, a server that was restored from a backup cannot be told from a rotation.
+            if change.old and (
+                change.objection or not all(secrets[path].version.number for path in change.file.secrets)
+            ):
+                copy = record.keep_copy(change.file.path, change.old.data, only_latest=not change.objection)
                 announce(directory, f"Saved the previous {change.file.path} as {copy}.")
         record.save(committed)
     finally:
@@ -47,8 +72,15 @@ def deliver(project: Project, state: State, secrets: Mapping[str, Fetched], chan
             discard_staged(project)
     committed = finish(committed)
     for change in changes:
-        if change.file.path not in state.files:
-            _warn_about_git(directory / change.file.path)
+        path = change.file.path
+        if change not in writes:
+            Target(directory, path).mark(change.new.user)
+        if path in committed.edited_files and committed.files[path] != state.files.get(path):
+            announce(directory, describe_edits(path, change.baseline))
+        if path not in state.files:
+            _warn_about_git(directory / path)
+        if not change.old and change.new.mode & stat.S_IROTH:
+            _describe_readers(directory / path)
         if change in writes and not project.compose:
             _warn_about_quotes(directory, change)
     return committed
@@ -58,7 +90,7 @@ def finish(state: State) -> State:
     """Rename the files of a committed delivery, if there is one. Raises ProjectError or OSError."""
     if not state.staged:
         return state
-    directory, files = Path(state.directory), dict(state.files)
+    directory, files, baselines = Path(state.directory), dict(state.files), dict(state.baselines)
     directory.stat()  # A disk that is not mounted yet must not look like deleted files.
     for path, replaced in state.staged.items():
         target = Target(directory, path)
@@ -69,7 +101,12 @@ def finish(state: State) -> State:
             announce(directory, f"Wrote {path}.")
         else:  # Someone has deleted the new file, so the old one must not count as edited.
             files[path] = files[path]._replace(content=replaced, inputs="")
-    state = state._replace(files=files, staged={}, fingerprint="")
+            continue
+        if _digest_of(target.read()) != files[path].content:
+            files[path] = files[path]._replace(inputs="")  # The earlier baseline stays, or old values would be edits.
+        elif path in state.staged_baselines:
+            baselines[path] = state.staged_baselines[path]
+    state = state._replace(files=files, baselines=baselines, staged={}, staged_baselines={}, fingerprint="")
     Record.of(directory).save(state)
     return state
 
@@ -82,6 +119,41 @@ def discard_staged(project: Project) -> None:
 def announce(directory: Path | str, text: str) -> None:
     with suppress(OSError):  # A log on a full disk must not interrupt a delivery.
         print(f"{directory}: {text}", flush=True)
+
+
+def _with_proof(
+    project: Project, state: State, contents: Mapping[Path, bytes], processes: Processes, has_old_files: bool
+) -> State:
+    if not project.compose:
+        return state
+    require_trusted_commands(project)
+    compose = Compose(project, processes, environment_without(state.names))
+    return state._replace(proof=prove(compose, state, contents, has_old_files=has_old_files))
+
+
+def _prove_for_sharers(own: Record, contents: Mapping[Path, bytes], processes: Processes, has_old_files: bool) -> None:
+    """Other projects that declare one of these files will find it replaced, so this is their last chance of a proof.
+
+    One that is busy or broken gets none, and later asks for a restart.
+    """
+    for record in set(Record.all()) - {own}:
+        with suppress(OSError, ProjectError):
+            state = record.load()
+            is_shared = real_paths(Path(state.directory, path) for path in state.files) & contents.keys()
+            if is_shared and (held := lock(record.name, wait=False)):
+                with held:
+                    project = load_project(Path(state.directory))
+                    record.save(_with_proof(project, record.load(), contents, processes, has_old_files))
+
+
+def _describe_readers(path: Path) -> None:
+    directory = shlex.quote(str(path.parent))
+    if all(parent.stat().st_mode & stat.S_IXOTH for parent in path.resolve().parents):
+        terminal.warn(f"Every user of this host can read {path}. To prevent that, run: chmod o-x {directory}")
+    elif not path.parent.stat().st_mode & stat.S_IXOTH:
+        announce(
+            path.parent, f"This directory is private. If a container's user must enter it, run: chmod 755 {directory}"
+        )
 
 
 def _digest_of(content: Content | None) -> str:

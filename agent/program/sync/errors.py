@@ -2,7 +2,7 @@
 
 from typing import Literal
 
-Reason = Literal["config", "denied", "missing", "older", "edited", "render", "write", "command", "other"]
+Reason = Literal["config", "denied", "missing", "older", "edited", "render", "write", "command", "restart", "other"]
 
 
 class ProjectError(Exception):

@@ -1,136 +1,178 @@
-"""Decides what a project's files become, and whether they may be replaced. It writes nothing."""
+"""Decides what a project's files become, and whether they may be replaced. It changes none of them."""
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
-from itertools import zip_longest
 from typing import Any, NamedTuple
 
 from ....cli import dotenv
 from ....framework.host.files import decode_file_text
+from . import objections
 from .errors import ProjectError
+from .merge import Merge, differing, digests_of, merge
 from .project import File, Project
-from .rendering import format_names, parse_env, render, values_of
-from .source import Fetched
-from .state import Delivered, State, digest
+from .rendering import format_names, render, render_env, values_of, variables_of
+from .source import Fetched, Source
+from .state import Baseline, Delivered, State, digest
 from .target import Content, Target
+
+_MAX_HISTORY = 10
 
 
 class Change(NamedTuple):
-    """``is_news`` means that the service may not have these values. ``objection`` is what ``-force`` overrules."""
-
     file: File
     old: Content | None
     new: Content
     delivered: Delivered
-    is_news: bool
+    baseline: Baseline
+    is_news: bool  # The service may not have these values.
+    changed_names: set[str]
+    replaces_delivered: bool  # Whatever changes is still in the file as it was last delivered.
+    objection: ProjectError | None  # what -force overrules
+
+
+class _Draft(NamedTuple):
+    """``values`` is the digest of what the secrets contribute. The variables are empty unless it is an env file."""
+
+    data: bytes
+    values: str
     objection: ProjectError | None
+    base: Mapping[str, str] = {}
+    local: Mapping[str, str] = {}
+    remote: Mapping[str, str] = {}
+    edits: frozenset[str] = frozenset()
 
 
-def plan(project: Project, state: State, secrets: Mapping[str, Fetched], force_command: str = "") -> list[Change]:
-    """Return a change for each file, even if it stays the same. Raises ProjectError.
+def plan(
+    project: Project, state: State, source: Source, secrets: Mapping[str, Fetched], force_command: str
+) -> list[Change]:
+    """Return a change for each file, even if it stays the same. Raises ProjectError or Outage.
 
-    With ``force_command``, which messages recommend, an objection is an error.
+    With ``force_command``, which messages recommend, an objection is an error. Without it, edits are discarded.
     """
-    changes = [_plan_file(project, state, file, secrets) for file in project.files]
+    changes = [_plan_file(project, state, file, source, secrets, force=not force_command) for file in project.files]
     for change in changes if force_command else ():
         if error := change.objection:
-            keep = ""
-            if change.old and error.reason != "render":
-                keep = f"To keep the file, {_store_advice(project, change.file)}\n"
-            last = state.files.get(change.file.path)
-            if error.reason == "edited" and last and last.inputs != change.delivered.inputs:
-                keep = f"An update is also waiting. Keeping the file discards it, unless you copy it in first.\n{keep}"
+            has_choice = change.old and error.reason not in ("render", "write")
+            keep = _keeping_advice(project, state, change, source, secrets) + "\n" if has_choice else ""
             raise ProjectError(error.reason, f"{error}\n{keep}To take the server's values, run: {force_command}")
     return changes
 
 
-def _plan_file(project: Project, state: State, file: File, secrets: Mapping[str, Fetched]) -> Change:
+def _plan_file(
+    project: Project, state: State, file: File, source: Source, secrets: Mapping[str, Fetched], *, force: bool
+) -> Change:
     fields: dict[str, Any] = {name: value for path in file.secrets for name, value in secrets[path].fields.items()}
-    old, last = Target(project.directory, file.path).read(), state.files.get(file.path)
-    inputs = digest([file, fields])
-    if old and last and (last.inputs, last.content) == (inputs, digest(old.data)):
-        data = old.data  # A template with a salted hash or a date would otherwise change each time.
+    target, last, inputs = Target(project.directory, file.path), state.files.get(file.path), digest([file, fields])
+    old, history = target.read(), state.baselines[file.path].history if file.path in state.baselines else []
+    if file.is_env:
+        draft = _draft_env(state, file, old, variables_of(file, fields), force=force)
     else:
-        data = render(file, fields, old.data if old else None)
-    base = old or Content(b"")
-    wanted = file.mode, file.user, file.group
+        draft = _draft_whole(file, old, last, fields, inputs)
+    misplaced = objections.place_objection(project, state, file, old)
+    new = _with_permissions(file, draft.data, None if misplaced else old)
+    has_new_values = last is not None and last.values != draft.values
+    rewritten = differing(draft.local, draft.remote) - draft.edits
+
+    objection = misplaced or draft.objection
+    if not old or old.data != new.data:
+        if last and has_new_values:
+            lost = {name for name in last.names if name not in draft.remote and (name in draft.local or not old)}
+            objection = objection or objections.restore_objection(file, state, secrets)
+            if draft.values not in history:
+                objection = objection or objections.loss_objection(file, state, source, secrets, lost)
+        if file.is_env and not file.raw:
+            written = {name: value for name, value in draft.remote.items() if name in rewritten}
+            objection = objection or objections.reference_objection(file, old.data if old else b"", new.data)
+            objection = objection or objections.quoting_objection(project, file, written)
+
+    baseline = Baseline(
+        variables=digests_of(draft.remote) if file.is_env else None,
+        edits=sorted(draft.edits.intersection(draft.remote)),
+        additions=len(draft.edits.difference(draft.remote)),
+        history=[*(values for values in history if values != draft.values), draft.values][-_MAX_HISTORY:],
+        owner=os.geteuid() if new.user < 0 else new.user,
+        mount_point=target.mount_point(),
+    )
+    rotated = differing(draft.base, digests_of(draft.remote))
+    return Change(
+        file, old, new, Delivered(digest(new.data), draft.values, inputs, sorted(draft.remote)), baseline,
+        is_news=has_new_values or (new != old if old else last is None),  # Putting a deleted file back is none.
+        changed_names=rotated | rewritten,
+        replaces_delivered=old is not None and old.data != new.data and rotated == rewritten and not objection,
+        objection=objection,
+    )  # fmt: skip
+
+
+def _draft_whole(
+    file: File, old: Content | None, last: Delivered | None, fields: dict[str, Any], inputs: str
+) -> _Draft:
+    # A template with a salted hash or a date has another result each time, although its values are the same.
+    values = last.values if last and last.inputs == inputs else ""
+    data = old.data if values and old and last and last.content == digest(old.data) else render(file, fields)
+    objection = objections.edit_objection(file, old.data, data, last) if old and old.data != data else None
+    return _Draft(data, values or digest(data), objection)
+
+
+def _draft_env(state: State, file: File, old: Content | None, remote: dict[str, str], *, force: bool) -> _Draft:
+    last, baseline = state.files.get(file.path), state.baselines.get(file.path)
+    local, base = values_of(file, old.data) if old else b"", baseline.variables if baseline else None
+    if last and last.inputs and not baseline:  # Release 0.7.0 has stored only one digest, which one side may match.
+        sides = (side for side in (local, remote) if isinstance(side, dict) and digest(side) == last.values)
+        base = next(map(digests_of, sides), None)
+    if not old or base is None or isinstance(local, bytes):
+        data = render_env(file, remote, old.data if old else None)
+        objection = objections.edit_objection(file, old.data, data, last) if old and old.data != data else None
+        return _Draft(data, digest(remote), objection, base or {}, {} if isinstance(local, bytes) else local, remote)
+    merged, objection = merge(base, local, remote), None
+    if force:
+        merged = Merge(remote, set(), merged.edits | merged.conflicts)
+    if names := format_names(merged.conflicts):
+        objection = ProjectError("edited", f"Both {file.path} and {' or '.join(file.secrets)} have changed {names}.")
+    data = render_env(file, merged.variables if file.raw else _follow_references(old.data, merged), old.data)
+    return _Draft(data, digest(remote), objection, base, local, remote, frozenset(merged.edits))
+
+
+def _follow_references(old: bytes, merged: Merge) -> dict[str, str]:
+    """An edited line such as ``URL=db://${PASSWORD}`` stays as it is, so its value follows the password."""
+    variables = dict(merged.variables)
+    for _ in merged.edits:  # Each round resolves one more link of a chain of references.
+        results = dotenv.contradicted_references(decode_file_text(old), variables)
+        if not (followed := {name: value for name, value in results.items() if name in merged.edits and value}):
+            break
+        variables |= followed
+    return variables
+
+
+def _with_permissions(file: File, data: bytes, old: Content | None) -> Content:
+    base, wanted = old or Content(b""), (file.mode, file.user, file.group)
     mode, user, group = (kept if value < 0 else value for value, kept in zip(wanted, base[1:4], strict=True))
-    new = Content(data, mode, user, group, base.acl)
-    delivered = Delivered(digest(data), digest(values_of(file, data)), inputs, sorted(fields) if file.is_env else [])
-    has_new_values = last is not None and last.values != delivered.values
-    objection = None
-    if not old or old.data != data:
-        objection = _edit_objection(file, old.data, data, last) if old else None
-        if last and has_new_values and not objection:
-            objection = _loss_objection(file, state, secrets, set(last.names) - set(delivered.names))
-        if old and file.is_env and not file.raw and not objection:
-            objection = _reference_objection(file, old.data, data)
-    return Change(file, old, new, delivered, new != old or has_new_values, objection)
+    return Content(data, mode, user, group, base.acl)
 
 
-def _edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -> ProjectError | None:
-    if last and (last.content == digest(old) or last.values == digest(values_of(file, old))):
-        return None
-    line = [ours == theirs for ours, theirs in zip_longest(old.split(b"\n"), new.split(b"\n"))].index(False) + 1
-    detail = " in the white space at its end." if old.rstrip() == new.rstrip() else f", first in line {line}."
-    if file.is_env:
-        try:
-            before, after = (parse_env(data, raw=file.raw) for data in (old, new))
-        except dotenv.DotenvError as error:
-            detail = f". Before you can import it, correct these lines or write out their values:\n{error}"
-        else:
-            if not last and before and after and before.keys().isdisjoint(after):  # An import would erase the secret.
-                problem = f"{file.path} has none of the variables of {' and '.join(file.secrets)}."
-                return ProjectError("render", f"{problem} Check the secret's path, or name another file with -file.")
-            # The last line of an unquoted base64 value looks like a name, so only the secret's names are shown.
-            names = [name for name in after if before.get(name) != after[name]]
-            extra = len(before.keys() - after.keys())
-            detail = f" in {format_names(names)}." if names else "."
-            detail += f" Variables that only the file has: {extra}." if extra else ""
-        if not last and not file.raw and values_of(file._replace(raw=True), old) == values_of(file, new):
-            advice = "If you imported it with -raw, add -raw here too."
-            return ProjectError("render", f"{file.path} differs from the secret only in its quoting. {advice}")
-    start = "has been edited" if last else "already exists"
-    return ProjectError("edited", f"{file.path} {start}, and differs from {' and '.join(file.secrets)}{detail}")
-
-
-def _loss_objection(file: File, state: State, secrets: Mapping[str, Fetched], lost: set[str]) -> ProjectError | None:
-    for path in file.secrets:
-        if secrets[path].is_rolled_back:
-            return ProjectError(
-                "older",
-                f"The server's history of {path} lacks the version {state.versions[path].number} that "
-                f"{file.path} has received. The server may have been restored from a backup.",
+def _keeping_advice(
+    project: Project, state: State, change: Change, source: Source, secrets: Mapping[str, Fetched]
+) -> str:
+    file, last, start = change.file, state.files.get(change.file.path), "To keep the file,"
+    for name in file.secrets:
+        if secrets[name].is_rolled_back and secrets[name].version.created > state.versions[name].created:
+            return (
+                f"{name} has also been written since, perhaps from a host with a newer file. Compare "
+                f"{format_names(change.changed_names) or 'the values'}, and store only what is newer on this host."
             )
-    if lost:  # "kv put" in place of "kv patch" must not give a service an empty password.
-        return ProjectError("missing", f"{file.path} would lose {format_names(lost)}, which the secret no longer has.")
-    return None
-
-
-def _reference_objection(file: File, old: bytes, new: bytes) -> ProjectError | None:
-    """An import expands ``URL=db://${PASSWORD}``, so a rotation of the password alone leaves the old one in the URL.
-
-    A change of the URL alone is held too, because it would remove the reference that protects later rotations.
-    """
-    with suppress(dotenv.DotenvError, UnicodeDecodeError):  # Such a file has no references.
-        if names := format_names(dotenv.contradicted_references(decode_file_text(old), parse_env(new, raw=False))):
-            problem = f"{file.path} builds {names} from other variables, but the secret has a different result."
-            advice = f"Change {names} or those variables in the secret, or edit the line in the file."
-            return ProjectError("render", f"{problem} {advice}")
-    return None
-
-
-def _store_advice(project: Project, file: File) -> str:
+    if change.objection and change.objection.reason == "edited" and last and last.inputs != change.delivered.inputs:
+        start = f"An update is also waiting. Keeping the file discards it, unless you copy it in first.\n{start}"
     if file.template is not None:
-        return "change its template or the secret to match."
+        return f"{start} change its template or the secret to match."
     if len(file.secrets) > 1:
-        return "change the secrets to match."
-    path, secret = str(project.directory / file.path), file.secrets[0]
+        return f"{start} change the secrets to match."
+    path, secret, flags = str(project.directory / file.path), file.secrets[0], source.connection_flags()
     if file.is_env:
-        words = ["import", "-replace", *["-raw"] * file.raw, secret, path]
+        words = ["import", *flags, "-replace", *["-raw"] * file.raw, secret, path]
     else:
-        words = ["patch", secret, f"{file.field}=@{path}"]
-    return f"log in as the secret's owner and run: caveau kv {shlex.join(words)}"
+        words = ["patch", *flags, secret, f"{file.field}=@{path}"]
+    return (
+        f"{start} log in as the secret's owner, with the same connection flags, and run: caveau kv {shlex.join(words)}"
+    )

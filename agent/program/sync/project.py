@@ -19,7 +19,7 @@ from .trust import require_trusted
 FILE_NAME = "caveau.toml"
 MAX_NAME_LENGTH = 256  # of a project or a secret's path in a report
 _MAX_SOURCE_BYTES = 1 << 20
-_PROJECT_KEYS: dict[str, type] = {"compose": list, "command": list, "timeout": str}
+_PROJECT_KEYS: dict[str, type] = {"compose": list, "command": list, "timeout": str, "apply_edits": bool}
 _FILE_KEYS: dict[str, type] = {"path": str, "secret": list, "mode": str, "owner": str}
 _TYPE_NAMES = {str: "a string in quotes", list: 'a list of strings, such as ["a", "b"]', bool: "true or false"}
 
@@ -49,6 +49,7 @@ class Project(NamedTuple):
     compose: tuple[str, ...]
     command: tuple[str, ...]
     timeout_seconds: float
+    apply_edits: bool
 
     @property
     def secrets(self) -> list[str]:
@@ -82,7 +83,7 @@ def load_project(directory: Path, text: str | None = None) -> Project:
     except ValueError as error:
         raise ProjectError("config", f"{FILE_NAME}: {error}") from None
     compose, command = (tuple(table.get(key, ())) for key in ("compose", "command"))
-    return Project(directory, files, compose, command, timeout / durations.SECOND)
+    return Project(directory, files, compose, command, timeout / durations.SECOND, table.get("apply_edits", False))
 
 
 def read_source(path: Path) -> bytes:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
@@ -11,18 +12,21 @@ from ....framework.host.files import decode_file_text
 from ..fields import field_text, unsafe_names
 from .errors import ProjectError
 from .project import FILE_NAME, File
+from .state import Baseline
 
 _HEADER = "# caveau sync keeps these values current. Change them in Caveau.\n"
 _NO_VALUE = "<no value>"
 _MAX_NAMES_SHOWN = 10
+_ENCODING_BY_MARK = {BOM_UTF16_LE: "utf-16-le", BOM_UTF16_BE: "utf-16-be"}
 
 
-def render(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
-    """An env file keeps the layout of its ``old`` content. Raises ProjectError."""
+def render(file: File, fields: dict[str, Any]) -> bytes:
+    """Render a template, in its own encoding, or a single field. Raises ProjectError."""
     if file.template is not None:
-        return _render_template(file, file.template, fields)
-    if file.field is None:
-        return _render_env(file, fields, old)
+        source = file.template.encode(errors="surrogateescape")
+        if encoding := _ENCODING_BY_MARK.get(source[:2]):
+            return _render_template(file, source.decode(encoding, "replace"), fields).encode(encoding, "replace")
+        return _render_template(file, file.template, fields).encode(errors="surrogateescape")
     if file.field not in fields:
         raise ProjectError("missing", f"{file.path} needs the field {file.field} of {' or '.join(file.secrets)}.")
     return field_text(fields[file.field]).encode()
@@ -50,7 +54,14 @@ def format_names(names: Iterable[str]) -> str:
     return ", ".join(shown[:_MAX_NAMES_SHOWN]) + (" and others" if shown[_MAX_NAMES_SHOWN:] else "")
 
 
-def _render_env(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
+def describe_edits(path: str, baseline: Baseline) -> str:
+    added = f"{baseline.additions} added variable{'s' * (baseline.additions > 1)}"
+    parts = format_names(baseline.edits), added if baseline.additions else ""
+    return f"{path} keeps edits that are not in the secret: {' and '.join(filter(None, parts))}."
+
+
+def variables_of(file: File, fields: dict[str, Any]) -> dict[str, str]:
+    """Raises ProjectError."""
     if unsafe := unsafe_names(fields, file.allow):
         raise ProjectError(
             "render",
@@ -58,16 +69,21 @@ def _render_env(file: File, fields: dict[str, Any], old: bytes | None) -> bytes:
             f'Remove them from the secret. To accept one, add allow = ["NAME"] to the [[file]] in {FILE_NAME}, or '
             '-allow=NAME to "caveau sync add".',
         )
-    variables = {name: field_text(fields[name]) for name in sorted(fields)}
+    return {name: field_text(fields[name]) for name in sorted(fields)}
+
+
+def render_env(file: File, variables: dict[str, str], old: bytes | None) -> bytes:
+    """Keep the layout of the ``old`` content, but write UTF-8, which every consumer reads. Raises ProjectError."""
     if old is not None and values_of(file, old) == variables:
         return old
+    text = _HEADER if old is None else old.decode(_ENCODING_BY_MARK.get(old[:2], "utf-8"), "replace")
     try:
-        return dotenv.update(_HEADER if old is None else old.decode(errors="replace"), variables, raw=file.raw).encode()
+        return dotenv.update(text, variables, raw=file.raw).encode()
     except dotenv.DotenvError as error:
         raise ProjectError("render", f"Cannot render {file.path}: {error}.") from None
 
 
-def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
+def _render_template(file: File, source: str, fields: dict[str, Any]) -> str:
     from ... import template  # Most hosts have no templates, and save the memory.
 
     def index(value: Any, *keys: Any) -> Any:
@@ -94,4 +110,4 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> bytes:
         raise ProjectError("render", f"Cannot render {file.path}: {problem}.") from None
     if _NO_VALUE in text and _NO_VALUE not in source:
         raise ProjectError("missing", f"The template of {file.path} prints a field that is missing or null.")
-    return text.encode(errors="surrogateescape")
+    return text

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from ....cli.errors import CommandError
 from ....cli.invocation import Invocation
-from ....cli.machine_credentials import joined_machines, load_credential
+from ....cli.machine_credentials import joined_machines, load_credential, machine_directory
 from ..unit import format_command, format_environment, own_command, quote
 from .source import user_name
 
@@ -43,7 +43,8 @@ WantedBy=multi-user.target
 
 def require_joined() -> str:
     """Return the name of any of this user's machines. Raises CommandError."""
-    if not (names := joined_machines()):
+    names = [name for name in joined_machines() if os.stat(machine_directory(name)).st_uid == os.geteuid()]
+    if not names:
         raise CommandError(
             f'The user {user_name()} has not joined as a machine. Run "caveau machine join" first, or run this command '
             "as the user that has joined, without sudo.",

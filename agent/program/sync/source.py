@@ -13,16 +13,20 @@ from typing import Any, NamedTuple, TypeVar
 from ....cli import terminal
 from ....cli.client import APIError, Client, ClientError
 from ....cli.errors import CommandError
+from ....cli.machine_credentials import load_credential
+from ....framework.host.files import write_private
 from ...held_secret import SecretNotFound
 from ...lifetimes import SuspendAwareClock
+from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
-from ..session import MachineSession
+from ..session import LoginDenied, MachineSession
 from .errors import Outage, ProjectError
 from .project import MAX_NAME_LENGTH
 from .state import State, Version
 
 _MAX_HOST_LENGTH = 128
 _MAX_MESSAGE_LENGTH = 400
+_MAX_COMPARED_VERSIONS = 10  # as many as a secret keeps by default
 _T = TypeVar("_T")
 
 
@@ -34,6 +38,13 @@ class Fetched(NamedTuple):
     is_rolled_back: bool
 
 
+class _Receipt(NamedTuple):
+    """The last full report, and the server's response."""
+
+    body: dict[str, Any]
+    data: dict[str, Any]
+
+
 class Source:
     def __init__(self, machine: str) -> None:
         self._machine = machine
@@ -41,6 +52,7 @@ class Source:
         self._client: Client | None = None
         self._mounts: dict[str, Mount] = {}  # by the path of the secret
         self._reported: dict[str, Any] | None = None  # None unless the last report was accepted
+        self._receipt: _Receipt | None = None
         self._outage = self._rejection = ""
         self.revisions: dict[str, int] = {}
 
@@ -60,7 +72,7 @@ class Source:
         body = {"host": _label(f"{user_name()}@{socket.gethostname()}", _MAX_HOST_LENGTH), "projects": projects}
         self._reported, self.revisions = None, {}
         try:
-            data = self._call(lambda client: client.request_data("POST", "identity/machine-report", body=body))
+            data = self._call(lambda client: self._send_report(client, body))
         except (ClientError, Outage) as error:
             if isinstance(error, APIError) and error.status == 400 and error.reason != self._rejection:
                 self._rejection = error.reason
@@ -87,11 +99,47 @@ class Source:
             self._outage = _one_line(error)  # The other projects of this pass need not wait for the same timeout.
             raise Outage(self._outage) from None
 
+    def names_removed_by_rollback(self, path: str, held: int, latest: int) -> set[str]:
+        """Return the fields of the version ``held`` that a later restoration of an earlier version has removed."""
+
+        def read(number: int) -> dict[str, Any]:
+            try:
+                return self._call(lambda client: _read_version(client, self._mounts[path], path, number))[0]
+            except ClientError as error:
+                raise ProjectError("other", f"Cannot read {path}: {_one_line(error)}") from None
+
+        if not 1 < held < latest or not (delivered := read(held)):
+            return set()
+        earlier, later = (
+            list(filter(None, map(read, numbers[-_MAX_COMPARED_VERSIONS:])))
+            for numbers in (range(1, held), range(held + 1, latest + 1))
+        )
+        return {name for fields in later if fields in earlier for name in delivered.keys() - fields.keys()}
+
+    def connection_flags(self) -> list[str]:
+        """Return the flags with which the CLI reaches and verifies the server from this host. Raises OSError."""
+        credential = load_credential(self._machine)
+        flags = {"address": credential.address, "namespace": credential.namespace}
+        if credential.ca_pem:
+            flags["ca-cert"] = os.path.join(credential.directory, "ca.pem")
+            write_private(flags["ca-cert"], credential.ca_pem.encode())
+        return [f"-{name}={value}" for name, value in flags.items() if value]
+
     def log_out(self) -> None:
         """Revoke the token, so that passes from cron do not accumulate them."""
         if self._client and not self._outage:
             with suppress(ClientError):
                 self._client.write("auth/token/revoke-self")
+
+    def _send_report(self, client: Client, body: dict[str, Any]) -> dict[str, Any]:
+        """While nothing changes, a digest stands for the report and its response, which keeps the audit log small."""
+        if self._receipt and self._receipt.body == body and (digest := self._receipt.data.get("digest")):
+            with suppress(APIError):  # A node of 0.7.0 rejects it.
+                short = {"unchanged_host": body["host"]}
+                if client.request_data("POST", "identity/machine-report", body=short).get("digest") == digest:
+                    return self._receipt.data
+        self._receipt = _Receipt(body, client.request_data("POST", "identity/machine-report", body=body))
+        return self._receipt.data
 
     def _read(self, client: Client, path: str, held: Version) -> Fetched:
         # The mount is looked up again after a failure, because it may have been upgraded or replaced.
@@ -118,6 +166,11 @@ class Source:
                 self._client = self._session.client()
             except (ClientError, CommandError) as error:
                 self._outage = _one_line(error)
+                if isinstance(error, LoginDenied) and self._session:
+                    try:
+                        OfflineCopies(self._session.credential).delete()
+                    except OSError as failure:
+                        self._outage += f" Its offline copies cannot be deleted: {failure.strerror}."
             else:
                 return self._client
         raise Outage(self._outage)
@@ -136,25 +189,32 @@ def _version_of(metadata: dict[str, Any]) -> Version:
     return Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
 
 
+def _read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
+    """Return the fields and the metadata, which are empty if the version is not available."""
+    try:
+        return read_fields(client, mount, f"{path}?version={number}")[:2]
+    except SecretNotFound:
+        pass  # It has been deleted or pruned.
+    except APIError as error:
+        if error.status != 403:  # A policy may allow only the latest version.
+            raise
+    return {}, {}
+
+
 def _is_rolled_back(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> bool:
     """An edit after a restore has a new time, but its other fields are old, so the secret's history decides."""
     if 1 < offered.number <= held.number:
         return offered != held
-    if 0 < held.number < offered.number:
-        try:
-            return _version_of(read_fields(client, mount, f"{path}?version={held.number}").metadata) != held
-        except SecretNotFound:
-            pass  # It has been deleted or pruned.
-        except APIError as error:
-            if error.status != 403:  # A policy may allow only the latest version.
-                raise
+    if 0 < held.number < offered.number and (metadata := _read_version(client, mount, path, held.number)[1]):
+        return _version_of(metadata) != held
     return offered.created < held.created  # A secret that was created anew has inherited no fields.
 
 
 def _summary(state: State) -> dict[str, Any]:
     failure = state.failure or ("pending" if state.is_command_due else "")
     versions = {path: version.number for path, version in state.versions.items()}
-    return {"secrets": versions, "failure": failure} if failure else {"secrets": versions}
+    details = {"failure": failure, "edited": bool(state.edited_files), "files_only": not state.has_command}
+    return {"secrets": versions} | {name: value for name, value in details.items() if value}
 
 
 def _label(text: str, length: int) -> str:

@@ -6,11 +6,13 @@ import fcntl
 import hashlib
 import json
 import os
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
 from ....cli.machine_credentials import machines_directory
 from ....framework.host.files import sync_path, write_private
+from ..directories import open_directory
 from .errors import ProjectError
 
 SERVICE_LOCK = "service"
@@ -24,12 +26,42 @@ class Version(NamedTuple):
 
 
 class Delivered(NamedTuple):
-    """The digests of a file's bytes, of its values, and of all that it was rendered from, and its variables' names."""
+    """The digests of a file's bytes, of the secrets' values in it and of all its inputs, and the variables' names."""
 
     content: str
     values: str
     inputs: str
     names: list[str]
+
+
+class Baseline(NamedTuple):
+    """What later changes of a file are compared with. Release 0.7.0 could not load these as fields of `Delivered`."""
+
+    variables: dict[str, str] | None  # the digest of each variable of the secrets, for an env file
+    edits: list[str]  # the secrets' variables that the file has changed or removed
+    additions: int  # The last line of an unquoted base64 value looks like a name, so the file's own are only counted.
+    history: list[str]  # the latest `Delivered.values`
+    owner: int
+    mount_point: str
+
+
+class Proof(NamedTuple):
+    """What was known about the containers, by ID, before their files were replaced."""
+
+    basis: str = ""  # The proof holds while the project's command, files and variables have this digest.
+    proven: Sequence[str] = ()
+    digests: Mapping[str, list[str]] = {}  # of each one's configuration with the old files
+
+
+class Update(NamedTuple):
+    """What remains to be done to the containers. A delivery sets the first two fields, which become the next two."""
+
+    paths: Sequence[str] = ()
+    variables: Sequence[str] = ()
+    outdated: Sequence[str] = ()  # the IDs of the containers that predate the delivery
+    forced: Sequence[str] = ()  # those of them that mount a changed file
+    starting: Sequence[str] = ()  # the services that an update may have stopped
+    starts_created: bool = False  # Release 0.7.0 began the update, and did not record the services.
 
 
 class State(NamedTuple):
@@ -43,6 +75,19 @@ class State(NamedTuple):
     failure: str = ""
     message: str = ""
     outage: str = ""
+    baselines: Mapping[str, Baseline] = {}
+    staged_baselines: Mapping[str, Baseline] = {}  # Each takes effect when its file has been renamed.
+    proof: Proof = Proof()
+    update: Update = Update()
+    has_command: bool = True
+
+    @property
+    def names(self) -> set[str]:
+        return {name for file in self.files.values() for name in file.names}
+
+    @property
+    def edited_files(self) -> dict[str, Baseline]:
+        return {path: baseline for path, baseline in self.baselines.items() if baseline.edits or baseline.additions}
 
 
 def digest(value: object) -> str:
@@ -59,13 +104,21 @@ def lock(name: str, *, wait: bool) -> BinaryIO | None:
     if not state_directory().exists():
         state_directory().mkdir(0o700, exist_ok=True)
         sync_path(state_directory().parent)
-    file = (state_directory() / f"{name}.lock").open("ab")
+    file = _open_lock_file(name)
     try:
         fcntl.flock(file, fcntl.LOCK_EX | (0 if wait else fcntl.LOCK_NB))
     except BlockingIOError:
         file.close()
         return None
     return file
+
+
+def _open_lock_file(name: str) -> BinaryIO:
+    """Root may run with the ``HOME`` of a user, who could redirect any part of the path to one of root's files."""
+    with open_directory(state_directory()) as (directory, link_owners):
+        if link_owners or os.stat(".", dir_fd=directory).st_uid != os.geteuid():
+            raise OSError(f"{state_directory()} belongs to another user. Run this command as that user.")
+        return open(os.open(f"{name}.lock", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=directory), "wb")
 
 
 def is_service_running() -> bool:
@@ -101,14 +154,21 @@ class Record(NamedTuple):
         """Raises ProjectError if the file is damaged."""
         try:
             stored = json.loads(self.path.read_bytes())
-            state = State(**{name: stored[name] for name in State._fields})
-            return state._replace(
+            state = State(**{name: stored[name] for name in State._fields if name in stored})
+            state = state._replace(
                 versions={path: Version(*version) for path, version in state.versions.items()},
                 files={path: Delivered(*file) for path, file in state.files.items()},
+                baselines={path: Baseline(*each) for path, each in state.baselines.items()},
+                staged_baselines={path: Baseline(*each) for path, each in state.staged_baselines.items()},
+                proof=Proof(*state.proof),
+                update=Update(*state.update),
             )
         except (ValueError, TypeError, KeyError, AttributeError):
             advice = 'Delete it, and run "caveau sync add" in the project that "caveau sync status" does not list.'
             raise ProjectError("other", f"{self.path} is damaged. {advice}") from None
+        if state.is_command_due and "update" not in stored:
+            return state._replace(update=Update(list(state.files), sorted(state.names), starts_created=True))
+        return state
 
     def save(self, state: State) -> None:
         content = json.dumps(state._asdict(), sort_keys=True).encode()
@@ -118,19 +178,24 @@ class Record(NamedTuple):
             else:
                 write_private(self.path, content)
         except OSError:
-            os.truncate(self.path.with_suffix(".lock"), 1)
+            self._mark_outdated(True)
             raise
         if self.is_outdated():
-            os.truncate(self.path.with_suffix(".lock"), 0)
+            self._mark_outdated(False)
+
+    def _mark_outdated(self, is_outdated: bool) -> None:
+        with _open_lock_file(self.name) as file:
+            file.truncate(int(is_outdated))
 
     def is_outdated(self) -> bool:
         """Return whether the last save has failed. The lock file's size says so, because that needs no free space."""
         marker = self.path.with_suffix(".lock")
         return marker.exists() and marker.stat().st_size > 0
 
-    def keep_copy(self, path: str, content: bytes) -> Path:
-        """Save what ``-force`` overwrites, which may be the only copy of a password."""
-        copy = state_directory() / f"{self.name}.{digest(content)[:8]}.{Path(path).name.lstrip('.')}.old"
+    def keep_copy(self, path: str, content: bytes, *, only_latest: bool) -> Path:
+        """Save what is overwritten, which may be the only copy of a password."""
+        tag = digest(path if only_latest else content)[:8]
+        copy = state_directory() / f"{self.name}.{tag}.{Path(path).name.lstrip('.')}.old"
         write_private(copy, content)
         return copy
 

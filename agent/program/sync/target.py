@@ -20,6 +20,7 @@ from .state import Record
 
 _MAX_FILE_BYTES = 32 << 20  # the default limit of a request
 _ACL_ATTRIBUTE = "system.posix_acl_access"
+_MARK_ATTRIBUTE = "trusted.caveau.path"  # Only root can set an attribute in this namespace.
 
 
 class Content(NamedTuple):
@@ -51,14 +52,32 @@ class Target:
                 return Content(data, status.st_mode & 0o777, status.st_uid, status.st_gid, _read_acl(file.fileno()))
         return None
 
+    def mount_point(self) -> str:
+        return str(next(filter(os.path.ismount, Path(os.path.realpath(self._path)).parents)))
+
+    def mark(self, owner: int) -> None:
+        """Mark the file, if possible, so that a ``chown`` can be told from a file that someone has put in its place."""
+        with suppress(OSError), self._opened_file(owner) as handle:
+            self._mark(handle)
+
+    def is_marked(self, owner: int) -> bool:
+        with suppress(OSError), self._opened_file(owner) as handle:
+            if sys.platform == "linux":
+                return os.getxattr(handle, _MARK_ATTRIBUTE) == os.fsencode(os.path.abspath(self._path))
+        return False
+
     def stage(self, content: Content) -> None:
         """Write the new content durably, next to the file."""
         self.discard()
+        # Such a mode is meant for a container's user, who needs no access to the directory of a mounted file.
+        is_exposed = content.mode & stat.S_IROTH and (content.user, content.group) == (-1, -1)
         with self._errors("write"):
             for path in reversed(self._path.parents):
                 if not path.exists():
                     with _opened(path.parent) as directory:
-                        os.mkdir(path.name, 0o755, dir_fd=directory)
+                        os.mkdir(
+                            path.name, 0o700 if is_exposed and path == self._path.parent else 0o755, dir_fd=directory
+                        )
                         sync(directory)
             with _opened(self._path.parent) as directory:
                 handle = os.open(self._staged_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory)
@@ -70,6 +89,7 @@ class Target:
                     if content.acl is not None:
                         _write_acl(handle, content.acl)
                     os.fchmod(handle, content.mode)
+                    self._mark(handle)
                     sync(handle)
                 sync(directory)
 
@@ -81,6 +101,20 @@ class Target:
     def discard(self) -> None:
         with suppress(OSError), _opened(self._path.parent) as directory:
             os.unlink(self._staged_name, dir_fd=directory)
+
+    def _mark(self, handle: int) -> None:
+        with suppress(OSError):
+            if sys.platform == "linux":
+                os.setxattr(handle, _MARK_ATTRIBUTE, os.fsencode(os.path.abspath(self._path)))
+
+    @contextmanager
+    def _opened_file(self, owner: int) -> Iterator[int]:
+        with _opened(self._path.parent) as directory:
+            handle = os.open(self._path.name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory)
+        with open(handle, "rb"):
+            if os.fstat(handle).st_uid != owner:
+                raise OSError("the file has been swapped")
+            yield handle
 
     @contextmanager
     def _errors(self, action: str) -> Iterator[None]:

@@ -1,0 +1,77 @@
+"""The files that a project's commands read, as far as their words show."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NamedTuple
+
+from ....cli import dotenv
+from .project import Project
+from .trust import require_trusted
+
+_SCRIPT_SUFFIXES = (".sh", ".py")
+
+
+class ComposeInputs(NamedTuple):
+    """The paths are absolute."""
+
+    directory: Path
+    files: list[Path]
+    env_files: list[Path]
+
+
+def compose_files(directory: Path) -> list[Path]:
+    """Return the files that Compose reads by default."""
+    stems = "compose", "docker-compose", "compose.override", "docker-compose.override"
+    return [path for stem in stems for suffix in ("yaml", "yml") if (path := directory / f"{stem}.{suffix}").exists()]
+
+
+def compose_inputs(directory: Path, words: Sequence[str], environment: Mapping[str, str]) -> ComposeInputs:
+    def option(flag: str) -> list[Path]:
+        return [directory / value for value in re.findall(f"\0(?:{flag})[=\0]?([^\0]+)", "\0".join(words))]
+
+    files, env_files, homes = option("-f|--file"), option("--env-file"), option("--project-directory")
+    start, variables = homes[-1] if homes else directory, dict[str, str]()
+    for path in filter(os.path.isfile, env_files or [start / ".env"]):
+        with suppress(OSError, ValueError):
+            variables |= dotenv.parse(path.read_text("utf-8"), skip_unresolved=True)
+    files = (
+        files
+        or [directory / name for name in {**variables, **environment}.get("COMPOSE_FILE", "").split(":") if name]
+        or next(filter(None, map(compose_files, (start, *start.parents))), [])
+    )
+    home = files[0].parent if files and not homes else start
+    return ComposeInputs(home, files, env_files or [home / ".env"])
+
+
+def uses_compose(project: Project) -> bool:
+    return bool(project.compose) or any(word.endswith("compose") for word in _shell_words(project.command))
+
+
+def require_trusted_commands(project: Project) -> None:
+    """Check the Compose files, and the project's files that the commands name. Raises ProjectError or OSError."""
+    directory, words = project.directory, _shell_words(project.command)
+    # A shell's command line also names logs and PID files, which a container's user may own.
+    scripts = [word for word in words if word.endswith(_SCRIPT_SUFFIXES) or os.access(directory / word, os.X_OK)]
+    paths = {directory / word for word in (*project.compose[:1], *project.command, *scripts)}
+    paths = {path for path in paths if path.is_relative_to(directory)}
+    paths -= {directory / file.path for file in project.files}
+    if uses_compose(project):
+        inputs = compose_inputs(directory, project.compose or words, os.environ)
+        paths.update(inputs.files, inputs.env_files, (directory / word for word in (".env", *project.compose[1:])))
+    require_trusted(*filter(os.path.isfile, sorted(paths)))
+
+
+def _shell_words(command: Sequence[str]) -> list[str]:
+    words: list[str] = []
+    for argument in command:
+        lexer = shlex.shlex(argument, posix=True, punctuation_chars=True)
+        lexer.whitespace_split = True
+        with suppress(ValueError):  # With an open quote, it is not meant for a shell.
+            words.extend(lexer)
+    return words

@@ -1,0 +1,120 @@
+"""Calls Docker Compose for one project, and parses its output."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from ..command_files import compose_inputs
+from ..errors import ProjectError
+from ..processes import Processes
+from ..project import Project
+from .model import Container, Model, real_paths
+
+# With "--format json", Docker would also compute the size of each container.
+_COLUMNS = ("ID", "Names", "State", "Image", "Mounts", "Networks", "Labels")
+_ROW_FORMAT = "{" + ",".join(f'"{name}":{{{{json .{name}}}}}' for name in _COLUMNS) + " }"
+_PLAIN_OUTPUT = {"COMPOSE_ANSI": "never", "COMPOSE_PROGRESS": "plain"}
+_EVENT = re.compile(r"\bContainer (\S+) +(\w+)")
+_KEEPING_EVENTS = {"Running", "Created"}  # Compose 2.26 says the second of a stopped container that it would keep.
+
+
+class Compose:
+    """The project must have passed `require_trusted_commands`. The methods raise ProjectError."""
+
+    def __init__(self, project: Project, processes: Processes, environment: Mapping[str, str]) -> None:
+        self.project, self.environment, self._processes = project, environment, processes
+        self.inputs = compose_inputs(project.directory, project.compose, environment)
+        names = [os.path.basename(word) for word in project.compose]
+        end = next((index + 1 for index, name in enumerate(names) if name in ("compose", "docker-compose")), 0)
+        self.program = project.compose[:end]  # It is empty for a wrapper script, whose options are unknown.
+
+    def containers(self) -> list[Container]:
+        """Return the containers that have the project's name, which another directory may have too."""
+        return self._list(self.project.compose, "json")
+
+    def started_here(self) -> list[Container]:
+        """Return the active containers from this directory under any name, if Docker's own client can list them."""
+        with suppress(ProjectError):
+            if self.program:
+                docker = self.program[:-1] + (() if self.program[-1] == "compose" else ("docker",))
+                return [each for each in self._list(docker, _ROW_FORMAT) if each.is_active and self.is_local(each)]
+        return []
+
+    def is_local(self, container: Container) -> bool:
+        return container.directory in real_paths([self.project.directory, self.inputs.directory])
+
+    def model(self, services: Collection[str]) -> Model:
+        command = *self.project.compose, "--profile", "*", "config"
+        try:
+            output = self._query(*command, "--format", "json")[0]
+        except ProjectError:  # A profile that is not in use may lack its env file.
+            known = set(self._query(*command, "--services")[0].split()).intersection(services)
+            output = self._query(*self.project.compose, "config", "--format", "json", "--", *sorted(known))[0]
+        with suppress(ValueError):
+            if isinstance(config := json.loads(output), dict):
+                return Model(config)
+        raise _not_understood()
+
+    def kept_by_up(self, services: Collection[str], containers: Iterable[Container]) -> set[str]:
+        """Return the IDs of the containers that ``up`` for these services would leave as they are."""
+        options = "--dry-run", "up", "--no-start", "--no-deps", "--no-build", "--pull", "never"
+        output = "\n".join(self._query(*self.project.compose, *options, "--", *sorted(services)))
+        events, kept = _EVENT.findall(output), set()
+        for container in containers:
+            own = {event for name, event in events if name == container.name}
+            # Compose is silent about a container that it keeps only if that is not running.
+            is_silent = container.state != "running" and container.name not in re.findall(r"[\w.-]+", output)
+            if container.service in services and (is_silent or (own and own <= _KEEPING_EVENTS)):
+                kept.add(container.id)
+        return kept
+
+    def up(self, options: Sequence[str], services: Iterable[str], lock: int) -> None:
+        """Compose inherits the project's ``lock``, so that if ``sync`` is killed, the next pass waits for it."""
+        words = *self.project.compose, "up", *options, "--no-deps", "--", *services
+        self._processes.run(self.project, words, self.environment, descriptors=[lock])
+
+    def command_of(self, container: Container) -> list[str]:
+        """Return the command that has created a container, without the options that are defaults."""
+        directory, words = self.project.directory, list(self.program or self.project.compose)
+
+        def add(flag: str, paths: Iterable[Path]) -> None:
+            for path in paths:
+                words.extend([flag, str(path.relative_to(directory) if path.is_relative_to(directory) else path)])
+
+        if real_paths(container.env_files) != real_paths([directory / ".env"]):
+            add("--env-file", container.env_files)
+        files = list(filter(os.path.exists, container.files))  # A container keeps its labels when a file is renamed.
+        if real_paths(files) != real_paths(compose_inputs(directory, words, self.environment).files):
+            add("-f", files)
+        if compose_inputs(directory, words, self.environment).directory.resolve() != container.directory:
+            add("--project-directory", [container.directory])
+        name = container.labels.get("project", "")
+        with suppress(ProjectError):
+            plain = Compose(self.project._replace(compose=tuple(words)), self._processes, self.environment)
+            if plain.model([container.service]).config.get("name") == name:
+                return words
+        return [*words, "-p", name]
+
+    def _list(self, program: Sequence[str], row_format: str) -> list[Container]:
+        output = self._query(*program, "ps", "--all", "--no-trunc", "--format", row_format)[0]
+        try:
+            containers = [Container.parse(json.loads(line)) for line in output.split("\n") if line]
+        except (ValueError, KeyError, TypeError, AttributeError):
+            raise _not_understood() from None
+        return [container for container in containers if container.labels.get("oneoff") != "True"]
+
+    def _query(self, *words: str) -> list[str]:
+        try:
+            return self._processes.run(self.project, words, {**self.environment, **_PLAIN_OUTPUT}, is_query=True)
+        except ProjectError as error:  # Compose's own message may quote a value.
+            raise ProjectError("command", f"{error} To see why, run: {shlex.join(words)}") from None
+
+
+def _not_understood() -> ProjectError:
+    return ProjectError("command", "The output is not that of Docker Compose 2.26 or newer. Use command instead.")

@@ -1,0 +1,105 @@
+"""The reasons to hold a file's update until its owner decides, or uses ``-force``."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+from itertools import zip_longest
+
+from ....cli import dotenv
+from ....framework.host.files import decode_file_text
+from .command_files import compose_files, uses_compose
+from .errors import ProjectError
+from .project import FILE_NAME, File, Project
+from .rendering import format_names, parse_env, values_of
+from .source import Fetched, Source
+from .state import Delivered, State, digest
+from .target import Content, Target
+
+
+def place_objection(project: Project, state: State, file: File, old: Content | None) -> ProjectError | None:
+    """Object if the secret would go to another disk or another user than before."""
+    target, baseline = Target(project.directory, file.path), state.baselines.get(file.path)
+    if not old and file.path in state.files:
+        directory = (project.directory / file.path).parent
+        if not directory.exists() or (baseline and baseline.mount_point != target.mount_point()):
+            return ProjectError("write", f"The directory {directory} has vanished. Its disk may not be mounted.")
+    is_expected = not (old and baseline) or old.user in (0, os.geteuid(), file.user, baseline.owner)
+    if old and not is_expected and not target.is_marked(old.user):
+        advice = f'If that user may read the secret, set owner = "{old.user}" in {FILE_NAME}.'
+        return ProjectError("write", f"{file.path} has been replaced by a file of the user {old.user}. {advice}")
+    return None
+
+
+def edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -> ProjectError | None:
+    if last and (last.content == digest(old) or last.values == digest(values_of(file, old))):
+        return None
+    line = [ours == theirs for ours, theirs in zip_longest(old.split(b"\n"), new.split(b"\n"))].index(False) + 1
+    detail = " in the white space at its end." if old.rstrip() == new.rstrip() else f", first in line {line}."
+    if file.is_env:
+        try:
+            before, after = (parse_env(data, raw=file.raw) for data in (old, new))
+        except dotenv.DotenvError as error:
+            detail = f". Before you can import it, correct these lines or write out their values:\n{error}"
+        else:
+            if not last and before and after and before.keys().isdisjoint(after):  # An import would erase the secret.
+                problem = f"{file.path} has none of the variables of {' and '.join(file.secrets)}."
+                return ProjectError("render", f"{problem} Check the secret's path, or name another file with -file.")
+            # The last line of an unquoted base64 value looks like a name, so only the secret's names are shown.
+            names = [name for name in after if before.get(name) != after[name]]
+            extra = len(before.keys() - after.keys())
+            detail = f" in {format_names(names)}." if names else "."
+            detail += f" Variables that only the file has: {extra}." if extra else ""
+        if not last and not file.raw and values_of(file._replace(raw=True), old) == values_of(file, new):
+            advice = "If you imported it with -raw, add -raw here too."
+            return ProjectError("render", f"{file.path} differs from the secret only in its quoting. {advice}")
+    start = "has been edited" if last else "already exists"
+    return ProjectError("edited", f"{file.path} {start}, and differs from {' and '.join(file.secrets)}{detail}")
+
+
+def restore_objection(file: File, state: State, secrets: Mapping[str, Fetched]) -> ProjectError | None:
+    for path in file.secrets:
+        if secrets[path].is_rolled_back:
+            return ProjectError(
+                "older",
+                f"The server's history of {path} lacks the version {state.versions[path].number} that "
+                f"{file.path} has received. The server may have been restored from a backup.",
+            )
+    return None
+
+
+def loss_objection(
+    file: File, state: State, source: Source, secrets: Mapping[str, Fetched], lost: set[str]
+) -> ProjectError | None:
+    """``kv put`` in place of ``kv patch`` must not give a service an empty password, but a rollback is deliberate."""
+    for path in file.secrets:
+        if lost and (held := state.versions.get(path)):
+            lost = lost - source.names_removed_by_rollback(path, held.number, secrets[path].version.number)
+    if lost:
+        return ProjectError("missing", f"{file.path} would lose {format_names(lost)}, which the secret no longer has.")
+    return None
+
+
+def reference_objection(file: File, old: bytes, new: bytes) -> ProjectError | None:
+    """An import expands ``URL=db://${PASSWORD}``, so a rotation of the password alone leaves the old one in the URL.
+
+    A change of the URL alone is held too, because it would remove the reference that protects later rotations.
+    """
+    with suppress(dotenv.DotenvError, UnicodeDecodeError):  # Such a file has no references.
+        if names := format_names(dotenv.contradicted_references(decode_file_text(old), parse_env(new, raw=False))):
+            problem = f"{file.path} builds {names} from other variables, but the secret has a different result."
+            advice = f"Change {names} or those variables in the secret, or edit the line in the file."
+            return ProjectError("render", f"{problem} {advice}")
+    return None
+
+
+def quoting_objection(project: Project, file: File, changed: Mapping[str, str]) -> ProjectError | None:
+    names = dotenv.compose_only_names(changed)
+    if not names or uses_compose(project) or compose_files(project.directory):
+        return None
+    return ProjectError(
+        "render",
+        f"In {file.path}, only Compose would read {format_names(names)} correctly, and systemd or a shell would not. "
+        "Choose a value without backticks and carriage returns, or deliver it as a field.",
+    )

@@ -1,0 +1,188 @@
+"""Carries out the ``decisions`` for one project.
+
+A visit has two stages: the files, and then the commands, in a thread because they can be slow. Each stage takes the
+project's lock, loads the state, saves it and releases the lock. The stages of one project never overlap.
+"""
+
+from __future__ import annotations
+
+import shlex
+import time
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from threading import Thread
+
+from ....cli import terminal
+from ...errors import format_error
+from . import decisions
+from .command_files import require_trusted_commands
+from .compose.client import Compose
+from .compose.update import update_containers
+from .decisions import Memory, Outcome, Retry
+from .delivery import announce, deliver, discard_staged, finish
+from .errors import Outage, ProjectError
+from .plan import plan
+from .processes import Processes, environment_without
+from .project import FILE_NAME, Project, load_project
+from .source import Source
+from .state import Proof, Record, State, Update, Version, digest, lock
+from .target import Content, Target
+
+
+class Visitor:
+    _state: State  # valid during a stage
+
+    def __init__(self, record: Record, processes: Processes, interval: float) -> None:
+        self._record, self._processes, self._interval = record, processes, interval
+        self.memory, self._outcome = Memory(), Outcome()
+        self._thread: Thread | None = None
+
+    @property
+    def is_busy(self) -> bool:
+        return self._thread is not None and self._thread.is_alive()
+
+    def wait(self, seconds: float | None) -> None:
+        if self._thread:
+            self._thread.join(seconds)
+
+    def visit(self, sources: Callable[[str], Source], *, force: bool) -> None:
+        """Deliver the files, and start the commands if they are due. The visitor must not be busy."""
+        self._outcome = Outcome()
+        if self._run_stage(lambda _: self._deliver(sources(self._state.machine), force), is_last=False):
+            self._thread = Thread(target=lambda: self._run_stage(self._run_commands, is_last=True), daemon=True)
+            self._thread.start()
+
+    def _run_stage(self, work: Callable[[int], None], *, is_last: bool) -> bool:
+        """Call ``work`` with the descriptor of the lock, and return whether the visit continues."""
+        record = self._record
+        try:
+            if (held := lock(record.name, wait=not self._interval)) is None:
+                return False  # Another process is at work.
+            with held:
+                if not record.path.exists():
+                    return False
+                self._state = decisions.resumed(record.load(), self.memory, is_outdated=record.is_outdated())
+                with self._recording_errors():
+                    work(held.fileno())
+                if self._state.is_command_due and not is_last:
+                    self._save(self._state)
+                    return True
+                state = self._save(decisions.concluded(self._state, self._outcome))
+                self._log(state.directory, decisions.describe_problem(state))
+        except (OSError, ProjectError) as error:
+            self._log(record.path.parent, format_error(error))
+        return False
+
+    def _deliver(self, source: Source, force: bool) -> None:
+        self._state = finish(self._state)
+        project = load_project(Path(self._state.directory))
+        state = self._state._replace(has_command=bool(project.compose or project.command))
+        revisions = [source.revisions.get(path) for path in project.secrets]
+        fingerprint, now = _fingerprint(project, revisions, _read_files(project)), time.monotonic()
+        discard_staged(project)  # left by a crash before the commit
+        # The report must also name the secrets that have not been delivered yet, to learn their revisions.
+        delivered = {path: version for path, version in state.versions.items() if version.number}
+        self._state = state._replace(versions=dict.fromkeys(project.secrets, Version()) | delivered)
+        if not (force or decisions.needs_secrets(state, self.memory, fingerprint, now, has_revisions=all(revisions))):
+            return
+        if project.compose:
+            require_trusted_commands(project)
+        if (retry := self.memory.delivery).postpones(inputs := fingerprint + state.fingerprint, now):
+            raise ProjectError(retry.reason, retry.message)
+        try:
+            written = self._write_files(project, state, source, force)
+        except ProjectError as error:
+            retry = retry.after(error, inputs, now, self._interval, sees_changes=None not in revisions)
+            self.memory = self.memory._replace(delivery=retry)
+            raise
+        self._state = self._state._replace(fingerprint=_fingerprint(project, revisions, written))
+        reread_time = now + self._interval * decisions.REREAD_INTERVALS
+        self.memory = self.memory._replace(delivery=Retry(), reread_time=reread_time)
+
+    def _write_files(self, project: Project, state: State, source: Source, force: bool) -> list[Content | None]:
+        secrets = {path: source.read(path, state) for path in project.secrets}
+        force_command = "" if force else f"caveau sync -force {shlex.quote(state.directory)}"
+        changes = plan(project, state, source, secrets, force_command)
+        try:
+            deliver(project, state, secrets, changes, self._processes)
+        finally:
+            self._state = self._record.load()  # A failure may come before or after the commit.
+        written = _read_files(project)
+        if [content and content.data for content in written] != [change.new.data for change in changes]:
+            raise ProjectError("edited", "A file was edited during the delivery.")
+        return written
+
+    def _run_commands(self, held: int) -> None:
+        project = load_project(Path(self._state.directory))
+        has_all_files = all((project.directory / file.path).exists() for file in project.files)
+        if not decisions.needs_command(self._state, has_all_files=has_all_files):
+            return
+        require_trusted_commands(project)  # in every pass, so that a chmod need not wait for the next retry
+        if (retry := self.memory.command).postpones(inputs := digest([project, self._state.files]), time.monotonic()):
+            raise ProjectError(retry.reason, retry.message)
+        try:
+            self._restart_services(project, held)
+        except ProjectError as error:
+            retry = retry.after(error, inputs, time.monotonic(), self._interval, sees_changes=True)
+            self.memory = self.memory._replace(command=retry)
+            raise
+        self._state, self.memory = self._state._replace(is_command_due=False), self.memory._replace(command=Retry())
+
+    def _restart_services(self, project: Project, held: int) -> None:
+        def save_progress(update: Update) -> None:
+            self._state = self._state._replace(update=update)
+            self._record.save(self._state)
+
+        environment = environment_without(self._state.names)
+        if project.compose:
+            update_containers(Compose(project, self._processes, environment), self._state, save_progress, held)
+        self._state = self._state._replace(proof=Proof(), update=Update())
+        if project.command:
+            self._processes.run(project, project.command, environment)
+            announce(project.directory, "The command has succeeded.")
+        elif not project.compose:
+            announce(project.directory, f"{FILE_NAME} has no command, so restart the service yourself.")
+
+    @contextmanager
+    def _recording_errors(self) -> Iterator[None]:
+        first, outage = self._outcome
+        try:
+            yield
+        except Outage as error:
+            outage = str(error)
+        except ProjectError as error:
+            first = first or error
+        except OSError as error:
+            first = first or ProjectError("write", format_error(error))
+        except Exception as error:  # It must not stop the other projects, and its text may have a value.
+            frame = traceback.extract_tb(error.__traceback__)[-1]
+            first = ProjectError("other", f"Unexpected {type(error).__name__} at {frame.filename}:{frame.lineno}.")
+        self._outcome = Outcome(first, outage)
+
+    def _save(self, state: State) -> State:
+        unsaved = None
+        try:
+            self._record.save(state)
+        except OSError as error:
+            message = str(self._outcome.error or f"Cannot write {self._record.path}: {error.strerror}.")
+            unsaved = state._replace(failure="write", message=message)
+        self.memory = self.memory._replace(unsaved=unsaved)
+        return unsaved or state
+
+    def _log(self, directory: Path | str, problem: str) -> None:
+        previous, self.memory = self.memory.problem, self.memory._replace(problem=problem)
+        if problem and problem != previous:
+            with suppress(OSError):
+                terminal.error(f"{directory}: {problem}")
+        elif previous and not problem:
+            announce(directory, "The project is current again.")
+
+
+def _read_files(project: Project) -> list[Content | None]:
+    return [Target(project.directory, file.path).read() for file in project.files]
+
+
+def _fingerprint(project: Project, revisions: Sequence[int | None], contents: Sequence[Content | None]) -> str:
+    return digest([project.files, revisions, [each and (digest(each.data), *each[1:]) for each in contents]])
