@@ -200,7 +200,8 @@ def _quote_portably(value: str) -> str | None:
     """Return a form that Compose, systemd and shells all read as this value, if there is one. It may span lines."""
     if not _NEEDS_QUOTES.search(value):
         return value
-    if "\r" in value or "\0" in value:
+    # A reader that ignores quotes, such as Podman, must not find another variable in a later line. Base64 may end in =.
+    if "\r" in value or "\0" in value or re.search("=[^=\n]", value.partition("\n")[2]):
         return None
     if "`" in value:  # In double quotes, a shell needs a backslash before it, which Compose would keep.
         return None if "'" in value or value.endswith("\\") else f"'{value}'"

@@ -205,7 +205,8 @@ def _project_row(project: dict[str, Any]) -> tuple[str, str, str]:
         latest = f"the latest is v{secret['latest_version']}" if secret["latest_version"] else "deleted"
         version = f" v{secret['version']}" if secret["version"] else ""
         secrets.append(printable(path) + version + f" ({latest})" * (secret["status"] == "behind"))
-    status = f"failing: {project['failure']}" if project["failure"] else project["status"]
+    status = f"{project['status']}: {project['failure']}" if project["failure"] else project["status"]
+    status += " (with edits on the host)" if project.get("edited") else ""
     return printable(project["name"]), status, ", ".join(secrets)
 
 

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import hashlib
+import json
 from collections.abc import Mapping
+from copy import deepcopy
 from dataclasses import field, replace
 from typing import Annotated, Any, Final
 
@@ -31,8 +33,13 @@ class ReportParams(Params):
     host: Annotated[str, Field("Name of the reporting host and user, such as root@nas.")] = ""
     projects: Annotated[dict[str, Any], Field(
         "The host's projects by name. Each has secrets, the delivered versions by path, and may have a failure: "
-        f"{', '.join(FAILURES)}. Without projects, the host's report is deleted."
+        f"{', '.join(FAILURES)}. files_only says that it has no command, and edited that a file keeps edits. "
+        "Without projects, the host's report is deleted."
     )] = field(default_factory=dict)  # fmt: skip
+    unchanged_host: Annotated[str, Field(
+        "Name of a host whose last report still holds, instead of the other parameters. The response has only the "
+        "digest, which changes when the stored report or one of its revisions does."
+    )] = ""  # fmt: skip
 
 
 class MachineReportRoutes(RouteGroup):
@@ -49,18 +56,12 @@ class MachineReportRoutes(RouteGroup):
         that equals the previous one writes nothing to storage.
         """
         alias_id, reports = await self._alias_id(req), self.machine_reports
-        projects, view, now = _parse_projects(p), self.identity.view(req), self.clock.time()
-        revisions, yielder = dict[str, int](), CooperativeYield()
-        for project in projects.values():
-            for path in project["secrets"]:
-                await yielder.maybe_yield()
-                if not reports.is_readable(path, Subrequests(req).may):
-                    # It is never compared, because the public count of problems would reveal its versions.
-                    project["secrets"][path], revisions[path] = None, 0
-                elif (times := await reports.version_times(path)) is not None:
-                    revisions[path] = _revision(times)
-
+        view, now = self.identity.view(req), self.clock.time()
         report = await reports.stored.get(IntactView(view), alias_id)
+        if report and p.unchanged_host in report.hosts:
+            reports.record_contact(alias_id, report, p.unchanged_host, now)
+            return {"digest": _digest(*await self._with_revisions(req, report.hosts[p.unchanged_host]["projects"]))}
+        projects, revisions = await self._with_revisions(req, _parse_projects(p))
         if report is None:  # A machine that has lost its access must still be able to report that.
             self._require_access(req)
             report = MachineReport(req.caller.meta["role_name"])
@@ -78,7 +79,22 @@ class MachineReportRoutes(RouteGroup):
                 )
             reports.stored.put(view, alias_id, report)
         reports.record_contact(alias_id, report, p.host, now)
-        return {"revisions": revisions}
+        return {"digest": _digest(projects, revisions), "revisions": revisions}
+
+    async def _with_revisions(
+        self, req: CoreRequest, projects: dict[str, Project]
+    ) -> tuple[dict[str, Project], dict[str, int]]:
+        """Return the projects without the versions of secrets that the caller may not read, and the revisions."""
+        projects, revisions, yielder = deepcopy(projects), dict[str, int](), CooperativeYield()
+        for project in projects.values():
+            for path in project["secrets"]:
+                await yielder.maybe_yield()
+                if not self.machine_reports.is_readable(path, Subrequests(req).may):
+                    # It is never compared, because the public count of problems would reveal its versions.
+                    project["secrets"][path], revisions[path] = None, 0
+                elif (times := await self.machine_reports.version_times(path)) is not None:
+                    revisions[path] = _revision(times)
+        return projects, revisions
 
     def _require_access(self, req: CoreRequest) -> None:
         """Raise PermissionDenied for a token with nothing to deliver, whose reports could only cause false alarms."""
@@ -115,12 +131,20 @@ def _parse_projects(p: ReportParams) -> dict[str, Project]:
         failure = fields.get("failure") or ""
         is_known = failure in ("", *FAILURES)  # A newer client may have more keywords.
         projects[name] = Project(secrets=dict(secrets), failure=failure if is_known else "other", failing_since=0.0)
+        for flag in ("edited", "files_only"):
+            if fields.get(flag):
+                projects[name][flag] = True
     return projects
 
 
 def _check_name(name: str) -> None:
     if not (0 < len(name) <= _MAX_NAME_LENGTH and name.isprintable()):
         raise InvalidRequest(f"each host, project and path must have 1 to {_MAX_NAME_LENGTH} printable characters")
+
+
+def _digest(projects: Mapping[str, Project], revisions: Mapping[str, int]) -> int:
+    content = json.dumps([projects, revisions], sort_keys=True).encode()
+    return int.from_bytes(hashlib.sha256(content).digest()[:_REVISION_BYTES])
 
 
 def _revision(times: Mapping[int, str]) -> int:

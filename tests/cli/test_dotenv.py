@@ -143,7 +143,12 @@ def test_an_update_changes_only_the_lines_whose_values_change():
     assert update(text, variables) == "# note\r\nexport B='n$w' # why\r\nA=two words\nE='' # empty\nURL=xold\nNEW=1\n"
     assert update("# note\nA=1\nB=$A\nC=$B", {"B": "1", "C": "1"}) == "# note\nB=1\nC=$B\n"
     for before, after in itertools.pairwise(random_secrets(500)):
-        assert update(f"# note\n{render(before)}", after) == f"# note\n{render(after)}"
+        assert update(update("# note\n", before), after) == f"# note\n{update('', after)}"
+        assert parse(update("", after)) == after
+
+
+def test_a_value_cannot_add_a_variable_for_a_reader_that_ignores_quotes():
+    assert list(parse_raw(update("", {"A": "1\nLD_PRELOAD=x\n#"}))) == ["A"]
 
 
 @pytest.mark.long
@@ -151,6 +156,7 @@ def test_the_parser_of_compose_agrees():
     require("go")
     expected = {vector["text"]: vector["variables"] for vector in VECTORS["valid"]}
     expected |= {render(variables): variables for variables in random_secrets(20_000)}
+    expected |= {update("", variables): variables for variables in random_secrets(20_000)}
     expected |= {render({"A": value}): {"A": value} for value in unquoted_values()}
     generator, accepted = random.Random(6), {}
     for _ in range(200_000):

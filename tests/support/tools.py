@@ -49,7 +49,7 @@ _IN_SCRIPTS = (
     "sqlite3", "ssh-keygen",
 )  # fmt: skip
 _PROBE_TIMEOUT_SECONDS = 120
-_COMMANDS = {"apt": "apt-get install", "conda-forge": "micromamba install -c conda-forge"}
+_COMMANDS = {"apt": "apt-get install", "deb": "apt-get install", "conda-forge": "micromamba install -c conda-forge"}
 _NAMED_IN_REASON = re.compile(r"\S+(?= is not installed)")
 
 # The lock file omits this library on Python 3.15.

@@ -92,6 +92,13 @@ def test_descriptors_and_ignored_signals_are_inherited(start, command):
     assert (blocked, ignored) == (0, ignored_without_caveau)
 
 
+def test_a_script_under_nohup_can_trap_its_configured_signal(start):
+    process = start(
+        "run", "-signal=HUP", "sh", "-c", "trap 'echo reloaded' HUP; kill -HUP $$; echo end", prefix=["nohup"]
+    )
+    assert process.stdout.readline() == "reloaded\n"
+
+
 @pytest.mark.parametrize("flag", ["-watch", "-signal=HUP"])
 def test_a_printed_unit_stops_cleanly_and_fails_if_its_daemon_is_killed(start, tmp_path, flag):
     variables = {"NOTIFY_SOCKET": str(tmp_path / "notify")}

@@ -42,6 +42,12 @@ class Host:
         assert "hunter" not in output
         return output
 
+    def join(self, name, folder):
+        code = self.caveau("machine", "add", "-field=join_code", f"-read={folder}", name)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(code.encode())))
+            self.caveau("machine", "join")
+
     def sync(self, *arguments, code=0):
         return self.caveau("sync", *arguments, code=code)
 
@@ -57,7 +63,7 @@ class Host:
         self._capfd.readouterr()
         code = main(["sync", "status", "-format=json"])
         statuses = [project["status"] for project in json.loads(self._capfd.readouterr().out)["projects"]]
-        assert (code == 0) == (set(statuses) == {"current"})
+        assert (code == 0) == (set(statuses) in ({"current"}, {"written"}))
         return statuses
 
 
@@ -77,9 +83,7 @@ def host(caveau, tmp_path, monkeypatch, capfd):
     monkeypatch.chdir(tmp_path / "app")
     host = Host(caveau, capfd)
     host.rotate("hunter1")
-    code = host.caveau("machine", "add", "-field=join_code", "-read=secret/nas/", "nas")
-    monkeypatch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(code.encode())))
-    host.caveau("machine", "join")
+    host.join("nas", "secret/nas/")
     handler = signal.getsignal(signal.SIGTERM)
     yield host
     signal.signal(signal.SIGTERM, handler)

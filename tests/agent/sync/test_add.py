@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import grp
 import os
+import pwd
 import subprocess
 import sys
 from pathlib import Path
@@ -164,6 +166,18 @@ def test_compose_is_not_run_with_a_file_that_others_can_write(host, name):
     Path(name).chmod(0o644)
     host.sync()
     assert runs() == 2
+
+
+def test_a_personal_group_may_write_unless_it_is_another_users_primary_group(host, monkeypatch):
+    host.add_project()
+    Path("caveau.toml").chmod(0o664)
+    user, group_id = pwd.getpwuid(os.geteuid()), Path("caveau.toml").stat().st_gid
+    users = [user, pwd.struct_passwd(("bob", "x", 4242, group_id + 1, "", "/", ""))]
+    monkeypatch.setattr(grp, "getgrgid", lambda number: grp.struct_group((user.pw_name, "x", number, [])))
+    monkeypatch.setattr(pwd, "getpwall", lambda: users)
+    host.sync()
+    users.append(pwd.struct_passwd(("eve", "x", 4243, group_id, "", "/", "")))
+    assert "chmod go-w" in host.sync(code=2)
 
 
 def test_root_keeps_a_files_owner_and_trusts_nothing_of_another_user(host):

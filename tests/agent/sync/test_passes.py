@@ -100,10 +100,11 @@ def test_a_full_disk_does_not_make_the_service_repeat_a_successful_command(host,
     assert (service_pass(), service_pass(), runs()) == (False, False, 2)
 
 
-@pytest.mark.parametrize(("advice", "result"), [("caveau kv", "hunter9"), ("caveau sync -force", "hunter1")])
+@pytest.mark.parametrize(("advice", "result"), [("caveau kv", "hunter9"), ("caveau sync -force", "hunter2")])
 @pytest.mark.parametrize("name", [".env", "keys/pw"])
 def test_an_edit_can_be_kept_or_discarded(host, name, advice, result):
     Path(name).write_text(Path(name).read_text().replace("hunter1", "hunter9"))
+    host.rotate("hunter2")
     output = host.sync(code=2)
     assert (files_with("hunter9"), host.statuses()) == (1, ["edited"])
     follow_advice(host, output, advice)
@@ -112,7 +113,7 @@ def test_an_edit_can_be_kept_or_discarded(host, name, advice, result):
 
 
 def test_the_advice_for_an_edit_mentions_a_rotation_that_it_would_undo(host):
-    Path(".env").write_text(Path(".env").read_text() + "MINE=1\n")
+    Path("keys/pw").write_text("mine")
     assert "also waiting" not in host.sync(code=2)
     host.rotate("hunter2")
     assert "also waiting" in host.sync(code=2)
@@ -178,7 +179,9 @@ def test_edits_after_a_restore_do_not_bring_back_the_other_fields(host):
         host.caveau("kv", "patch", "secret/nas/app", f"USER_NAME={number}")
         output = host.sync(code=2)
         assert (files_with("hunter2"), host.statuses()) == (3, ["older"])
-    follow_advice(host, output, "caveau kv")
+    # The edit may have been an import from a host with a newer file.
+    assert ("Compare PW, USER_NAME" in output, "import" in output) == (True, False)
+    host.caveau("kv", "import", "secret/nas/app", ".env")
     host.sync()
 
 
@@ -225,7 +228,7 @@ def test_the_service_restores_a_file_each_time_that_it_is_deleted(host, service_
     for _ in range(3):
         Path(".env").unlink()
         assert service_pass()
-        assert files_with("hunter1") == 3
+        assert (files_with("hunter1"), runs()) == (3, 1)
 
 
 @pytest.mark.parametrize("status", [403, 404, 500])
@@ -236,14 +239,15 @@ def test_secrets_arrive_although_the_report_fails(host, status):
     assert files_with("hunter2") == 3
 
 
-def test_a_secret_without_versions_is_delivered(host):
+def test_a_secret_without_versions_is_delivered_and_its_previous_file_kept(host, tmp_path):
     host.caveau("secrets", "enable", "-path=old", "-version=1", "kv")
     host.caveau("kv", "put", "old/app", "PW=hunter1")
     host.caveau("grant", "add", "-user=machine-nas", "old/app")
     host.sync("add", "-file=old", "-field=PW", "old/app")
-    host.caveau("kv", "put", "old/app", "PW=hunter2")
-    host.sync()
-    assert Path("old").read_text() == "hunter2"
+    for password in ("hunter2", "hunter3"):
+        host.caveau("kv", "put", "old/app", f"PW={password}")
+        host.sync()
+    assert [path.read_text() for path in (Path("old"), *tmp_path.rglob("*.old"))] == ["hunter3", "hunter2"]
 
 
 def test_an_unchanged_secret_is_not_read_again(host, service_pass):
@@ -295,20 +299,12 @@ def test_a_slow_command_is_not_shown_as_failing(host):
         assert json.loads(host.caveau("machine", "show", "-format=json", "nas"))["status"] == "pending"
 
 
-@pytest.mark.parametrize("is_array", [False, True])
-def test_compose_recreates_only_the_services_that_should_run(host, monkeypatch, is_array):
-    """The tests have no container engine, so a script prints Compose's listing, in its new and its old format."""
-
-    def rotate_with(password, **states):
-        containers = [{"Service": name, "State": state} for name, state in states.items()]
-        containers.append({"Service": "job", "State": "running", "Labels": "a=b,com.docker.compose.oneoff=True"})
-        Path("listing").write_text(json.dumps(containers) if is_array else "\n".join(map(json.dumps, containers)))
-        host.rotate(password)
-        host.sync()
-
-    Path("compose").write_text('case $1 in ps) cat listing;; up) echo "$PW$*" >>calls;; *) echo db web off job; esac')
-    Path("caveau.toml").write_text('compose = ["sh", "compose"]\n' + PROJECT)
-    monkeypatch.setenv("PW", "an old value from the user's shell")
-    rotate_with("hunter2", web="exited")
-    rotate_with("hunter3", web="created", db="running", off="exited", orphan="running")
-    assert Path("calls").read_text() == "up --detach --force-recreate --no-deps -- db web\n"
+def test_the_service_repeats_no_report_in_the_audit_log(host, service_pass, tmp_path):
+    service_pass()
+    host.caveau("audit", "enable", "file", f"file_path={tmp_path}/audit")
+    service_pass()
+    log = (tmp_path / "audit").read_text()
+    assert ("machine-report" in log, "nas/app" in log) == (True, False)
+    host.caveau("machine", "tune", "-clear-reports", "nas")
+    service_pass()
+    assert "current" in host.caveau("machine", "show", "nas")

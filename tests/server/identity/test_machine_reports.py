@@ -62,7 +62,7 @@ async def test_the_owner_sees_a_rotation_arrive(server, token):
     seen = rfc3339(int(server.clock.time()))
     await rotate(server)
     secrets = {APP: {"latest_version": 2, "status": "behind", "version": 1}}
-    project = {"failure": "", "name": "/srv/app", "secrets": secrets, "status": "behind"}
+    project = {"edited": False, "failure": "", "name": "/srv/app", "secrets": secrets, "status": "behind"}
     assert (await show(server))["hosts"] == [
         {"last_seen": seen, "name": "root@nas", "projects": [project], "status": "behind"}
     ]
@@ -79,6 +79,33 @@ async def test_a_running_command_is_a_problem_only_after_an_hour(server, token):
     assert (await show(server))["status"] == "pending"
     assert not await problems(server, 600)
     assert "has not finished" in str(await problems(server))
+
+
+async def test_a_project_is_not_current_until_its_service_has_restarted(server, token):
+    await report(server, token, {APP: 1}, files_only=True, edited=True)
+    (project,) = (await show(server))["hosts"][0]["projects"]
+    assert (project["status"], project["edited"]) == ("written", True)
+    assert not await problems(server)
+    await report(server, token, {APP: 1}, failure="restart")
+    assert (await show(server))["status"] == "restart"
+    assert "need a restart" in str(await problems(server))
+
+
+async def test_a_digest_stands_for_a_report_until_that_or_a_secret_changes(server, token):
+    async def repeat():
+        return (await server.call("update", REPORT, {"unchanged_host": "root@nas"}, token)).data
+
+    with pytest.raises(InvalidRequest):
+        await repeat()
+    body = {"host": "root@nas", "projects": {"app": {"secrets": {APP: 1, "kv/bank": 1}, "failure": "denied"}}}
+    first = {"digest": (await server.call("update", REPORT, body, token)).data["digest"]}
+    await rotate(server, "bank")  # which the machine may not read
+    assert await repeat() == first
+    assert (await show(server))["hosts"][0]["last_seen"] == rfc3339(int(server.clock.time()))
+    await rotate(server)
+    second = await repeat()
+    await report(server, token, {APP: 2, "kv/bank": 1})
+    assert first != second != await repeat()
 
 
 async def test_an_unchanged_report_writes_nothing(server, token, monkeypatch):

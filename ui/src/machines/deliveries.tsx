@@ -14,10 +14,11 @@ import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { type Delivery, type Host, listMachines, machineHref, MACHINES_PATH, type Status } from "./machines-api";
 
-const BADGE_KINDS = { current: "good", pending: "soon", behind: "soon", failing: "bad" } as const;
+const BADGE_KINDS = { current: "good", pending: "soon", behind: "soon", restart: "soon", failing: "bad" } as const;
 
 export function StatusBadge({ status }: { status: Status }): JSX.Element {
-  return status === "unknown" ? <Badge>unknown</Badge> : <Badge kind={BADGE_KINDS[status]}>{status}</Badge>;
+  if (status === "unknown" || status === "written") return <Badge>{status}</Badge>;
+  return <Badge kind={BADGE_KINDS[status]}>{status}</Badge>;
 }
 
 export function LastSeen({ host }: { host: Host }): JSX.Element {
@@ -38,10 +39,12 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
       <Table
         headers={["Project", "Status", "Secrets"]}
         emptyText="This host has no projects."
-        rows={host.projects.map(({ name, status, failure, secrets }) => [
+        rows={host.projects.map(({ name, status, failure, edited, secrets }) => [
           verbatim(name),
           <>
             <StatusBadge status={status} /> {failure}
+            {status === "written" ? <div>The project has no command, so restart its service after a change.</div> : null}
+            {edited ? <div>A file keeps edits that were made on the host.</div> : null}
           </>,
           Object.entries(secrets).map(([path, delivery]) => (
             <div key={path}>
@@ -62,8 +65,8 @@ export function SecretDeliveries({ path, version }: { path: string; version: num
   }, [path, version]);
   const rows = (query.value ?? []).flatMap((machine) =>
     machine.hosts.flatMap((host) =>
-      host.projects.flatMap(({ name, failure, secrets: { [path]: delivery } }) =>
-        delivery ? [{ machine, host, name, failure, delivery }] : [],
+      host.projects.flatMap(({ name, status, failure, secrets: { [path]: delivery } }) =>
+        delivery ? [{ machine, host, name, status, failure, delivery }] : [],
       ),
     ),
   );
@@ -73,11 +76,11 @@ export function SecretDeliveries({ path, version }: { path: string; version: num
       <Table
         headers={["Machine", "Project", "Status", "Last seen"]}
         emptyText=""
-        rows={rows.map(({ machine, host, name, failure, delivery }) => [
+        rows={rows.map(({ machine, host, name, status, failure, delivery }) => [
           <a href={machineHref(machine)}>{verbatim(machine.name)}</a>,
           verbatim(machine.hosts.length > 1 ? `${host.name}:${name}` : name),
           <>
-            <StatusBadge status={failure ? "failing" : delivery.status} /> {failure || describeVersion(delivery)}
+            <StatusBadge status={failure ? status : delivery.status} /> {failure || describeVersion(delivery)}
           </>,
           <LastSeen host={host} />,
         ])}

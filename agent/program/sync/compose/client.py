@@ -77,7 +77,8 @@ class Compose:
     def up(self, options: Sequence[str], services: Iterable[str], lock: int) -> None:
         """Compose inherits the project's ``lock``, so that if ``sync`` is killed, the next pass waits for it."""
         words = *self.project.compose, "up", *options, "--no-deps", "--", *services
-        self._processes.run(self.project, words, self.environment, descriptors=[lock])
+        inherited = [lock] if self.program else []  # A wrapper could pass it on to a daemon.
+        self._processes.run(self.project, words, self.environment, descriptors=inherited)
 
     def command_of(self, container: Container) -> list[str]:
         """Return the command that has created a container, without the options that are defaults."""

@@ -71,6 +71,11 @@ class Model(NamedTuple):
         dependencies = self.service(name).get("depends_on", {})
         return [job for job, rule in dependencies.items() if rule.get("condition") == "service_completed_successfully"]
 
+    def network_guests(self, containers: Iterable[Container], hosts: Iterable[Container]) -> list[Container]:
+        """Return the containers that lose their network when the ``hosts`` are replaced."""
+        modes = {mode for host in hosts for mode in (f"service:{host.service}", f"container:{host.name}")}
+        return [container for container in containers if self.service(container.service).get("network_mode") in modes]
+
     def replicas(self, name: str) -> int:
         return int(self.service(name).get("scale", self.service(name).get("deploy", {}).get("replicas", 1)))
 

@@ -166,15 +166,27 @@ def _other_options(compose: Compose, container: Container) -> str:
 
 def _basis(compose: Compose, contents: Mapping[Path, bytes]) -> str:
     """Return a digest of what a proof rests on. Cron may resume an update that a shell with other variables began."""
-    project, inputs, texts = compose.project, compose.inputs, dict[Path, bytes]()
-    delivered = [project.directory / file.path for file in project.files]
-    for path in sorted(real_paths([*inputs.files, *inputs.env_files, *delivered])):
+    project, inputs, texts = compose.project, compose.inputs, dict[str, bytes]()
+
+    def read(path: str) -> bytes:
         with suppress(OSError):
-            texts[path] = contents[path] if path in contents else path.read_bytes() if path.is_file() else b""
-    sources = b" ".join(texts.get(path, b"") for path in real_paths([*inputs.files, *inputs.env_files]))
-    names = set(re.findall(r"\w\w+", sources.decode(errors="replace"))) - {"PWD"}
+            if Path(path) in contents or os.path.isfile(path):
+                texts[path] = contents[Path(path)] if Path(path) in contents else Path(path).read_bytes()
+        return texts.get(path, b"")
+
+    def mentioned_in(path: str) -> list[str]:
+        """Compose does not list the files of ``include``, ``extends`` and ``env_file``, so look for their names."""
+        words = re.findall(r"[\w./-]+:?", read(path).decode(errors="replace"))  # A colon follows a mounted file.
+        return [
+            os.path.realpath(Path(path).parent / word) for word in words if word.endswith((".yaml", ".yml", ".env"))
+        ]
+
+    reachable(map(str, real_paths([*inputs.files, *inputs.env_files])), mentioned_in)
+    names = set(re.findall(r"\w\w+", b" ".join(texts.values()).decode(errors="replace"))) - {"PWD"}
+    for file in project.files:
+        read(os.path.realpath(project.directory / file.path))
     variables = {name: value for name, value in compose.environment.items() if name in names}
-    return digest([project.compose, variables, list(map(digest, texts.values()))])
+    return digest([project.compose, variables, {path: digest(text) for path, text in texts.items()}])
 
 
 def _ids(containers: Sequence[Container]) -> list[str]:

@@ -21,12 +21,13 @@ def update_containers(compose: Compose, state: State, save: Callable[[Update], N
     directory, result = compose.project.directory, survey(compose, state)
     save(update := _assign_changes(compose, state, result))
     if result.obstacles:
-        if waiting := services_of(_waiting_for_owner(compose, state.proof, update, result)):
+        if waiting := _waiting_for_owner(compose, state.proof, update, result):
+            services = services_of([*waiting, *result.model.network_guests(result.wanted, waiting)])
             raise ProjectError(
                 "restart",
                 "The files are written, but the containers were left alone, because recreating them could change more "
                 f'than the secret.\n{result.explanation}\nRun "up -d" as you usually do. If this message stays, add: '
-                f"--force-recreate {' '.join(waiting)}",
+                f"--force-recreate {' '.join(services)}",
             )
     elif not result.wanted:
         advice = 'Start them with "up -d", because "start" keeps the old variables.'
@@ -51,7 +52,7 @@ def _assign_changes(compose: Compose, state: State, result: Survey) -> Update:
         or state.proof.digests.get(container.id, [])[1:] not in ([], model.digests(container.service)[1:])
     ]
     created = services_of(container for container in result.wanted if container.state == "created")
-    starting = created if update.starts_created else update.starting
+    starting = created if update.starts_created else sorted({*update.starting} & {*services_of(result.wanted)})
     return Update(outdated=[container.id for container in result.containers], forced=forced, starting=starting)
 
 
@@ -92,6 +93,11 @@ def _bring_up(compose: Compose, update: Update, result: Survey, save: Callable[[
         if forced := services_of(container for container in result.wanted if container.id in update.forced):
             compose.up([*options, "--no-start", "--force-recreate"], forced, lock)
         compose.up([*options, "--detach"], services, lock)
+        if model.network_guests(result.wanted, result.wanted):  # Compose follows "service:", but not "container:".
+            present = [container for container in compose.containers() if container.service in services]
+            guests = model.network_guests(present, (each for each in present if each.id not in update.outdated))
+            if stranded := services_of(guest for guest in guests if guest.id in update.outdated):
+                compose.up([*options, "--detach", "--force-recreate"], stranded, lock)
     finally:
         containers, failed = _watch(compose, update.starting, excused)
         save(update._replace(starting=failed))  # From now on, the others are down only if their owner stops them.

@@ -1,0 +1,76 @@
+"""The owner of a Compose project on Docker's daemon."""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from caveau.agent.program.sync.compose import update
+from caveau.tests.support.docker import docker_daemon, import_busybox
+
+USES_PASSWORD = {"environment": {"PW": "${PW}"}}
+MOUNTS_PASSWORD = {"volumes": ["./pw:/pw"]}
+
+
+def service(**settings):
+    defaults = {"image": "box", "command": ["sh", "-c", "sleep 9999"], "stop_signal": "SIGKILL", "network_mode": "none"}
+    return {name: value for name, value in (defaults | settings).items() if value is not None}
+
+
+def docker(*words, **variables):
+    result = subprocess.run(["docker", *words], env=os.environ | variables, capture_output=True, text=True)
+    assert not result.returncode, result.stderr
+    return result.stdout
+
+
+def containers():
+    """Return Docker's description of each service's container."""
+    listing = json.loads(docker("inspect", *docker("ps", "-aq").split()))
+    return {each["Config"]["Labels"]["com.docker.compose.service"]: each for each in listing}
+
+
+def running():
+    return {name: each["Id"] for name, each in containers().items() if each["State"]["Status"] == "running"}
+
+
+def inside(name, command="echo $PW; cat /pw /run/secrets/* 2>&-; true"):
+    """By default, return the password that a service has, in whichever way."""
+    return docker("exec", running()[name], "sh", "-c", command).strip()
+
+
+def write_project(services, **sections):
+    Path("compose.yaml").write_text(json.dumps({"services": services, **sections}))
+    Path(".env").write_text("PW=hunter1\nUSER_NAME=ann\n")
+    Path("pw").write_text("hunter1")
+
+
+@pytest.fixture(scope="module")
+def daemon():
+    with docker_daemon() as variables, pytest.MonkeyPatch.context() as patch:
+        for name, value in variables.items():
+            patch.setenv(name, value)
+        patch.setattr(update, "WATCH_SECONDS", 0)
+        import_busybox("box")
+        yield
+
+
+@pytest.fixture(autouse=True)
+def _containers(daemon):
+    yield
+    if ids := docker("ps", "-aq").split():
+        docker("rm", "--force", "--volumes", *ids)
+
+
+@pytest.fixture
+def start(host):
+    def start(services, *options, **sections):
+        write_project(services, **sections)
+        docker("compose", *options, "up", "-d")
+        host.sync("add", "secret/nas/app")
+        host.sync("add", "-file=pw", "-field=PW", "secret/nas/app")
+        return running()
+
+    return start

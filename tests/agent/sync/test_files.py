@@ -1,0 +1,160 @@
+"""Edits, rollbacks, encodings and quoting in delivered files, and where they may be written."""
+
+from __future__ import annotations
+
+import ctypes
+import itertools
+import json
+import os
+import random
+import shlex
+import string
+import subprocess
+import sys
+from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
+from caveau.agent.program.sync.target import Target
+from caveau.cli import dotenv
+from caveau.tests.agent.sync.conftest import files_with, runs
+from caveau.tests.cli import conftest
+from caveau.tests.cli.commands import test_machine
+from caveau.tests.support import released
+from caveau.tests.support.tools import require, require_namespaces
+
+pytestmark = pytest.mark.heavy
+site, certificate = test_machine.site, conftest.certificate
+ENV = Path(".env")
+
+
+def test_edits_stay_and_are_shown_until_the_secret_changes_the_same_variable(host):
+    host.rotate("hunter1", TAG="1")
+    host.add_project()
+    ENV.write_text(edited := "PW=hunter1\nTAG=2\nURL=db://${PW}\n")
+    host.sync()
+    assert runs() == 1
+    host.rotate("hunter2", TAG="1")
+    host.sync()
+    assert (ENV.read_text(), runs()) == (edited.replace("hunter1", "hunter2"), 2)
+    assert "TAG, USER_NAME and 1 added variable." in host.sync("status")
+    assert "current (with edits on the host)" in host.caveau("machine", "show", "nas")
+    host.rotate("hunter3", TAG="3")
+    assert "have changed TAG." in host.sync(code=2)
+    assert (files_with("hunter2"), host.statuses()) == (3, ["edited"])
+    host.rotate("hunter3", TAG="2")
+    host.sync()
+    assert ENV.read_text() == edited.replace("hunter1", "hunter3")
+    host.sync("-force", ".")
+    assert ENV.read_text() == "PW=hunter3\nTAG=2\nUSER_NAME=ann\n"
+    assert "edits" not in host.sync("status")
+
+
+def test_an_edit_that_the_previous_release_has_held_is_merged(host):
+    subprocess.run([*released.command(released.V0_7), "sync", "add", "secret/nas/app"], check=True)
+    ENV.write_text("PW=hunter1\nUSER_NAME=bob\n")
+    host.sync()
+    host.rotate("hunter2")
+    host.sync()
+    assert (ENV.read_text(), host.statuses()) == ("PW=hunter2\nUSER_NAME=bob\n", ["written"])
+    assert " written " in host.caveau("machine", "show", "nas")
+
+
+@pytest.mark.parametrize("mishap", ["echo MINE=1 >>.env", "rm .caveau-*"])
+def test_an_old_value_is_not_taken_for_an_edit_after_an_interrupted_delivery(host, monkeypatch, mishap):
+    host.sync("add", "secret/nas/app")
+    host.rotate("hunter2")
+    with monkeypatch.context() as patch:
+        patch.setattr(Target, "commit", Mock(side_effect=OSError("interrupted")))
+        host.sync(code=2)
+    subprocess.run(["sh", "-c", mishap], check=True)
+    host.sync()
+    assert "PW=hunter2" in ENV.read_text()
+
+
+@pytest.mark.parametrize("case", ["pruned", "never delivered", "corrected immediately"])
+def test_a_rollback_removes_a_mistyped_variable(host, case):
+    if case == "pruned":
+        host.caveau("kv", "metadata", "put", "-max-versions=2", "secret/nas/app")
+        host.sync("add", "secret/nas/app")
+    host.caveau("kv", "patch", "secret/nas/app", "PASWORD=x")
+    host.sync("add", "secret/nas/app")
+    assert "PASWORD" in ENV.read_text()
+    host.caveau("kv", "rollback", "-version=1", "secret/nas/app")
+    if case == "corrected immediately":
+        host.caveau("kv", "patch", "secret/nas/app", "PASSWORD=x")
+    host.sync()
+    assert "PASWORD" not in ENV.read_text()
+    host.caveau("kv", "put", "secret/nas/app", "PW=hunter2")
+    assert "would lose" in host.sync(code=2)
+
+
+def test_the_advised_import_verifies_the_servers_own_ca(host, site, monkeypatch):
+    monkeypatch.setenv("VAULT_ADDR", site[0].address)
+    monkeypatch.setenv("VAULT_TOKEN", "root")
+    host.join("tls", "secret/apps/")
+    monkeypatch.delenv("VAULT_ADDR")
+    ENV.write_text("password=hunter9\n")
+    output = host.sync("add", "-machine=tls", "secret/apps/immich", code=2)
+    assert "-address=https://127.0.0.1:" in output
+    host.caveau(*shlex.split(output[output.index("kv import") :].splitlines()[0]))
+    host.sync("add", "-machine=tls", "secret/apps/immich")
+
+
+@pytest.mark.parametrize(("encoding", "newline"), [("utf-16-le", "\r\n"), ("utf-16-be", "\n"), ("utf-8", "\r")])
+def test_files_from_other_systems_keep_their_text(host, encoding, newline):
+    ENV.write_text("\ufeff# café\nPW=hunter1\nUSER_NAME=ann\n", encoding, newline=newline)
+    Path("tpl").write_text("\ufeffcafé {{ .PW }}", encoding)
+    host.sync("add", "secret/nas/app")
+    host.sync("add", "-file=conf", "-template=tpl", "secret/nas/app")
+    host.rotate("hunter2")
+    host.sync()
+    assert ENV.read_text("utf-8") == "# café\nPW=hunter2\nUSER_NAME=ann\n"
+    assert Path("conf").read_text(encoding) == "\ufeffcafé hunter2"
+
+
+def test_systemd_a_shell_and_compose_read_each_delivered_value_exactly(host):
+    require("systemctl", "docker-compose")
+    generator, alphabet = random.Random(1), string.punctuation + "an0 \t\n"
+    values = {f"V{number}": "".join(generator.choices(alphabet, k=16)) for number in range(400)}
+    host.server.seed({"secret/nas/app": values})
+    assert "only Compose would read" in host.sync("add", "secret/nas/app", code=2)
+    for name in dotenv.compose_only_names(values):
+        del values[name]
+    assert len(values) > 300
+    values["KEY"] = "-----BEGIN KEY-----\nYQ==\n-----END KEY-----\n"
+    host.server.seed({"secret/nas/app": values})
+    host.sync("add", "secret/nas/app")
+
+    expected, entries = (
+        {f"{name}={value}".encode() for name, value in values.items()},
+        ctypes.POINTER(ctypes.c_char_p)(),
+    )
+    assert expected <= set(subprocess.check_output(["sh", "-ac", ". ./.env; env -0"]).split(b"\0"))
+    library, *_ = (
+        *Path("/usr").glob("lib*/systemd/libsystemd-shared*"),
+        *Path("/usr/lib").glob("*/systemd/libsystemd-shared*"),
+    )
+    ctypes.cdll.LoadLibrary(str(library)).load_env_file(None, b".env", ctypes.byref(entries))  # for EnvironmentFile=
+    assert set(itertools.takewhile(bool, entries)) == expected
+    Path("compose.yaml").write_text("services: {a: {image: a, env_file: .env}}")
+    config = subprocess.check_output(["docker-compose", "config", "--format", "json"]).replace(b"$$", b"$")
+    assert json.loads(config)["services"]["a"]["environment"] == values
+
+
+def test_a_vanished_directory_is_reported_and_nothing_runs(host):
+    host.add_project()
+    Path("keys").rename("away")
+    assert "has vanished" in host.sync(code=2)
+    assert not Path("keys").exists()
+    host.sync("-force", ".")
+    assert (files_with("hunter1"), runs()) == (3, 1)
+
+
+def test_nothing_is_written_to_an_empty_mount_point(host):
+    require_namespaces()
+    Path("disk").mkdir()
+    script = 'mount -t tmpfs tmpfs disk && "$0" -m caveau sync add -file=disk/env secret/nas/app'
+    subprocess.run(["unshare", "--mount", "sh", "-c", script, sys.executable], check=True)
+    assert "may not be mounted" in host.sync(code=2)
+    assert not os.listdir("disk")

@@ -1,0 +1,108 @@
+"""What other users of a host can get from ``caveau sync``. The server is current, and the client is under test."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+from caveau.tests.agent.sync import conftest
+from caveau.tests.support.released import V0_7
+from caveau.tests.support.tools import require_namespaces
+
+from .comparison import compared_with
+
+pytestmark = [pytest.mark.heavy, compared_with(V0_7)]
+host = conftest.host
+OTHER_USER = 4242
+KEY, FIELD = Path("keys/pw"), ("-field=PW", "secret/nas/app")
+
+
+@pytest.fixture
+def sync(release, host):
+    return lambda *words, prefix=(): not subprocess.run([*prefix, *release.command, "sync", *words]).returncode
+
+
+@pytest.mark.parametrize(("command", "file"), [("./reload now", "reload"), ("true podman-compose up", "compose.yaml")])
+def test_others_may_write_a_commands_log_but_not_its_script(release, host, sync, command, file):
+    for name, mode in ((file, 0o755), ("log", 0o666)):
+        Path(name).touch()
+        Path(name).chmod(mode)
+    table = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"'
+    Path("caveau.toml").write_text(f'command = ["sh", "-c", "{command}; cat .env >log"]\n{table}')
+    assert sync("add")
+    Path(file).chmod(0o757)
+    host.rotate("hunter2")
+    sync()
+    with release.fixed():
+        assert "hunter1" in Path("log").read_text()
+
+
+def test_a_new_directory_is_private_if_its_file_is_not(release, sync):
+    assert sync("add", "-file=open/pw", *FIELD)
+    assert sync("add", f"-file={KEY}", "-mode=0644", *FIELD)
+    Path("usual").mkdir(0o755)
+    assert Path("open").stat().st_mode == Path("usual").stat().st_mode
+    with release.fixed():
+        assert not KEY.parent.stat().st_mode & 0o077
+
+
+@pytest.mark.parametrize("is_planted", [False, True])
+def test_a_file_can_be_given_to_a_user_but_not_planted_by_one(release, host, sync, is_planted):
+    require_namespaces()  # implies root
+    assert sync("add", f"-file={KEY}", *FIELD)
+    if is_planted:
+        KEY.unlink()
+        KEY.write_text("hunter1")
+    for path in (KEY, KEY.parent):
+        os.chown(path, OTHER_USER, OTHER_USER)
+    host.rotate("hunter2")
+    sync()
+    if is_planted:
+        with release.fixed():
+            assert KEY.read_text() == "hunter1"
+    else:
+        assert (KEY.read_text(), KEY.stat().st_uid) == ("hunter2", OTHER_USER)
+
+
+def test_only_a_file_that_can_be_replaced_is_taken_over(release, sync):
+    require_namespaces()
+    as_user = "setpriv", "--bounding-set=-chown", "--inh-caps=-chown"
+    for name in ("own", "foreign"):
+        Path(name).write_text("hunter1")
+    os.chown("foreign", OTHER_USER, OTHER_USER)
+    assert sync("add", "-file=own", *FIELD, prefix=as_user)
+    is_added = sync("add", "-file=foreign", *FIELD, prefix=as_user)
+    with release.fixed():
+        assert not is_added
+
+
+def test_root_follows_its_own_link_to_its_state_but_not_a_users(release, sync, tmp_path):
+    require_namespaces()
+    state, victim = tmp_path / "state", tmp_path / "file-of-root"
+    state.mkdir()
+    (tmp_path / "machines/.sync").symlink_to(state)
+    assert sync("add", "secret/nas/app")
+    victim.write_text("precious")
+    lock = next(state.glob("*.json")).with_suffix(".lock")
+    lock.unlink()
+    lock.symlink_to(victim)
+    for path in (state, lock):
+        os.lchown(path, OTHER_USER, OTHER_USER)
+    sync()
+    with release.fixed():
+        assert victim.read_text() == "precious"
+
+
+def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(release, host, sync, tmp_path):
+    assert sync("add", "secret/nas/app")
+    subprocess.run([*release.command, "exec", "-machine=nas", "-secret=secret/nas/app", "--", "true"], check=True)
+    (copy,) = tmp_path.glob("machines/nas/offline/*")
+    with host.server.failing():
+        sync()
+    assert copy.exists()
+    host.caveau("machine", "remove", "nas")
+    sync()
+    with release.fixed():
+        assert not copy.exists()
