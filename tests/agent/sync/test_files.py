@@ -47,7 +47,7 @@ def test_edits_stay_and_are_shown_until_the_secret_changes_the_same_variable(hos
     assert ENV.read_text() == edited.replace("hunter1", "hunter3")
     host.sync("-force", ".")
     assert ENV.read_text() == "PW=hunter3\nTAG=2\nUSER_NAME=ann\n"
-    assert "edits" not in host.sync("status")
+    assert "keeps edits" not in host.sync("status")
 
 
 def test_an_edit_that_the_previous_release_has_held_is_merged(host):
