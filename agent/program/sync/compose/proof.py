@@ -43,10 +43,11 @@ def prove(compose: Compose, state: State, contents: Mapping[Path, bytes], *, has
 
     ``has_old_files`` means that the values which are about to change are still the delivered ones.
     """
-    try:
+    result = Survey([], Model({}), [], set(), {})
+    with suppress(ProjectError):
         result = survey(compose, state)
-    except ProjectError:
-        return Proof()
+    if not result.model.config and state.proof.basis == _basis(compose, {}):
+        return state.proof._replace(basis=_basis(compose, contents))  # This may correct a value that Compose rejects.
     proven = [container.id for container in result.wanted if container.id not in result.obstacles]
     digests = {}
     for container in result.containers:

@@ -154,6 +154,7 @@ def test_a_correction_ends_a_crash_loop_unless_the_owner_has(host, start, monkey
     assert [inside(name) for name in running()] == ([] if is_stopped else ["hunter2"])
 
 
+@pytest.mark.long
 def test_a_pulled_image_waits_for_the_owner_or_for_apply_edits(host, start):
     before = start(DB)
     import_busybox("box")
@@ -203,6 +204,16 @@ def test_the_services_behind_a_vpn_keep_their_network(host, start):
         assert inside("vpn") == password
 
 
+@pytest.mark.long
+def test_the_correction_of_a_value_that_compose_rejects_arrives(host, start):
+    start({"db": service(environment={"PW": "${PW:?}"})})
+    host.rotate("")
+    host.sync(code=2)
+    assert inside("db") == "hunter1"
+    host.rotate("hunter2")
+    assert_delivers(host, "hunter2")
+
+
 def test_a_shared_file_reaches_each_project(host):
     write_project({})
     for name in ("db", "web"):
@@ -228,6 +239,7 @@ def test_a_project_leaves_the_containers_of_a_directory_with_the_same_name_alone
     assert running() == before
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("is_guess_right", [True, False])
 def test_a_project_of_the_previous_release_is_checked_too(host, is_guess_right):
     write_project(DB)
@@ -246,6 +258,7 @@ def test_a_project_of_the_previous_release_is_checked_too(host, is_guess_right):
     assert (inside("db"), containers()["db"]["Mounts"]) == ("hunter3", [])
 
 
+@pytest.mark.long
 def test_output_that_is_not_understood_touches_nothing(host, start):
     before = start(DB)
     Path("localized").write_text('docker compose "$@" 2>&1 | sed "/Container /s/Running/Actif/"')
