@@ -69,7 +69,7 @@ async def shared_secret_warnings(req: CoreRequest, machine: Machine, router: Rou
 async def _name_prefixes(req: CoreRequest, mount: Mount, account: str, router: Router) -> tuple[str, ...]:
     """Return how the names of the Secrets begin, for each of an account's grants. A complete name ends with "$"."""
     subrequests, alias = Subrequests(req), {"alias_mount_accessor": mount.entry.accessor, "alias_name": account}
-    paths = ()
+    paths: Iterable[str] = ()
     with suppress(*_UNREADABLE):
         if entity := (await subrequests.send("update", "identity/lookup/entity", alias)).data:
             paths = (await subrequests.send("read", f"sys/grants/entity/id/{entity['id']}")).data["grants"]

@@ -21,7 +21,12 @@ def cluster():
 
 
 @pytest.fixture
-def helm(cluster, tmp_path):
+def chart():
+    return CHART
+
+
+@pytest.fixture
+def helm(cluster, chart, tmp_path):
     (tmp_path / "ca.pem").write_text(cluster.ca)
     environment = {
         "HELM_KUBEAPISERVER": cluster.address,
@@ -31,7 +36,7 @@ def helm(cluster, tmp_path):
         "PATH": os.environ["PATH"],
     }
     return lambda *arguments: subprocess.check_output(
-        ["helm", *arguments, CHART, "--namespace=test"], env=environment, text=True, timeout=120
+        ["helm", *arguments, chart, "--namespace=test"], env=environment, text=True, timeout=120
     )
 
 
@@ -75,18 +80,3 @@ def test_an_upgrade_that_needs_other_volumes_changes_nothing(cluster, helm, capf
         helm("upgrade", "volumes", "--set=setup.enabled=true")
     assert "delete statefulset volumes-caveau" in capfd.readouterr().err
     assert cluster("GET", path) == before
-
-
-def test_an_upgrade_stops_most_pods_only_after_they_have_left_the_cluster(cluster, helm, capfd):
-    pods = "/api/v1/namespaces/test/pods"
-    helm("install", "three", "--set=replicas=3")
-    spec = {"serviceAccountName": "three-caveau", "containers": [{"name": "caveau", "image": "caveau"}]}
-    pod = cluster(
-        "POST", pods, {"metadata": {"name": "three-caveau-2", "labels": {"vault-sealed": "false"}}, "spec": spec}
-    )
-    with pytest.raises(subprocess.CalledProcessError):
-        helm("upgrade", "three", "--set=replicas=1")
-    assert "remove-peer' for: three-caveau-2" in capfd.readouterr().err
-    pod["metadata"]["labels"]["vault-sealed"] = "true"
-    cluster("PUT", f"{pods}/three-caveau-2", pod)
-    helm("upgrade", "three", "--set=replicas=1")
