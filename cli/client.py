@@ -97,7 +97,7 @@ class Client:
         except TransportError as e:
             raise ClientError(f'Get "{url}": {e}') from e
 
-    def upload(self, path: str, content: IO[bytes], query: dict[str, Any] | None = None) -> None:
+    def upload(self, path: str, content: IO[bytes], query: dict[str, Any] | None = None) -> Response:
         """POST the content of a file. There is no timeout. Raises the same exceptions as ``request``."""
         url, request_headers, _ = self._prepare_request("POST", path, None, query, {}, preflight=False)
         request_headers["Content-Type"] = "application/gzip"
@@ -115,6 +115,7 @@ class Client:
             raise ClientError(f'Post "{url}": {e}') from e
         if response.status >= 300:
             raise self._build_error("POST", url, response)
+        return response
 
     def _prepare_request(
         self, method: str, path: str, body: Any, query: dict[str, Any] | None, headers: Headers, preflight: bool

@@ -64,7 +64,9 @@ PATTERNS = (
     r"sys/storage/raft/scheduled\-snapshots/restore",
     r"sys/storage/raft/snapshot\-auto/config/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/raft/snapshot\-auto/config/?",
+    r"sys/storage/raft/snapshot\-auto/kept/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/raft/snapshot\-auto/status/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/repair",
+    r"sys/storage/restore\-report",
     r"sys/storage/verify",
 )

@@ -59,7 +59,19 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_outdated": ProblemKind(
         "A snapshot is newer than the data",
-        "Copy that snapshot now if you need it. Then run `caveau delete sys/storage/lost-writes`.",
+        "Restore or copy that snapshot if you need it. No schedule deletes old snapshots until you restore it, or run "
+        "`caveau delete sys/storage/lost-writes`.",
+    ),
+    "snapshots_kept": ProblemKind(
+        "A schedule has found snapshots that it has not taken",
+        "If this server has lost its data, restore the newest of them. Otherwise, dismiss this problem by running "
+        "`caveau delete` with its path. The schedule does not delete them.",
+        ends_with_role=True,
+    ),
+    "restore": ProblemKind(
+        "A restore has undone a change",
+        "Repeat the change if you still need it. Then run `caveau delete sys/storage/restore-report`.",
+        ends_with_role=True,
     ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."

@@ -6,6 +6,7 @@ This module is part of the single-file client, so it needs only the standard lib
 from __future__ import annotations
 
 import hashlib
+import io
 import zlib
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
@@ -94,12 +95,13 @@ def incomplete_reason(meta: Mapping[str, Any]) -> str:
     return f"the snapshot is incomplete, because the server's storage had {' and '.join(causes)}"
 
 
-def read_meta(archive: Path) -> dict[str, Any]:
+def read_meta(archive: Path | io.BytesIO) -> dict[str, Any]:
     """Return the unverified metadata of a snapshot, which is empty if it cannot be read."""
     import tarfile
 
+    name, content = (None, archive) if isinstance(archive, io.BytesIO) else (archive, None)
     try:
-        with tarfile.open(archive, "r|gz") as tar:
+        with tarfile.open(name, "r|gz", content) as tar:
             return _parse_meta(_read_small_member(tar, META), allow_vault=False)
     except (tarfile.TarError, zlib.error, EOFError, OSError, ValueError, InvalidRequest):
         return {}

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import sys
 import tempfile
 from collections.abc import Callable, Coroutine, Iterator
@@ -19,6 +20,7 @@ from ..global_flags import IGNORED_HTTP_FLAGS
 from ..invocation import Invocation
 from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys
+from .identity_output import printable
 
 if TYPE_CHECKING:
     from ...server.maintenance.snapshots.reader import SnapshotReader
@@ -78,13 +80,17 @@ def restore(run: Invocation) -> int:
             terminal.warn(f"{MACHINES_AFTER_RESTORE}\n")
         try:
             query = {"allow_incomplete": "true"} if run.flags.get_bool("allow-incomplete") else None
-            run.client.upload(f"{_PATH}-force" if run.flags.get_bool("force") else _PATH, content, query)
+            path = f"{_PATH}-force" if run.flags.get_bool("force") else _PATH
+            response = run.client.with_settings(wants_advice=True).upload(path, content, query)
         except APIError as e:
             if e.status == 503 and not run.client.request_data("GET", "sys/init").get("initialized", True):
                 raise ClientError(
                     f"{e}\n\nThis server is not initialized. Add -force to restore the snapshot there."
                 ) from None
             raise
+    if undone := response.status == 200 and response.body and json.loads(response.body).get("warnings"):
+        lines = "".join(f"\n  - {printable(text)}" for text in undone)
+        terminal.warn(f"The restore has also undone these changes:\n{lines}\n")
     if run.flags.get_bool("force"):
         terminal.warn(terminal.wrap(
             "The server now has the unseal keys from the time of the snapshot; no other keys are valid. "
@@ -370,7 +376,7 @@ SNAPSHOT = Group(
             restore,
             "Replaces all data on a server with a snapshot. The whole snapshot is verified first. A "
             "snapshot from\n"
-            "another cluster, or from before a rekey, is rejected unless -force is set.\n\n"
+            "another cluster, or from before a rekey or a lockdown, is rejected unless -force is set.\n\n"
             "    $ caveau operator raft snapshot restore vault.snap",
             summary="Restore a server from a snapshot",
             usage=_SNAPSHOT,
@@ -380,7 +386,7 @@ SNAPSHOT = Group(
                 Flag(
                     "force",
                     "bool",
-                    "Restore even if the snapshot uses different unseal keys. The snapshot's unseal keys "
+                    "Restore even if the snapshot undoes a lockdown or uses different unseal keys. Its unseal keys "
                     "then replace the server's current unseal keys.",
                 ),
                 Flag("allow-incomplete", "bool", "Restore even if the snapshot was taken of damaged storage."),

@@ -35,6 +35,7 @@ _CORE_NAMES: Final = {
     "core/quotas-config": "the quota configuration",
     "core/plugins/": "plugin registration {}",
     "core/snapshots/config/": "snapshot schedule {}",
+    "core/snapshots/restore-report": "the report of the last restore",
     "core/snapshots/status/": "the status of snapshot schedule {}",
     "core/webhooks/config/": "webhook {}",
     "core/webhooks/events/": "an undelivered webhook event",

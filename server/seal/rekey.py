@@ -312,12 +312,11 @@ class Rekey:
             if core.root_key.on_unseal_key is not None:
                 await core.root_key.on_unseal_key(operation.secret)
             batch = {
-                RECOVERY_KEY: await core.mechanism.wrap(operation.secret),
+                RECOVERY_KEY: await core.root_key.wrap_recovery_key(operation.secret),
                 SEAL_CONFIG: core.root_key.dump_config(operation.config),
                 **self._encrypt_entries(entries),
             }
             await commit_and_verify(core.physical, batch, RECOVERY_KEY)
-        core.completed_rekeys += 1
         if operation.activate is None:
             _log.info("the %s rekey is complete. %s", self._kind, LEAK_ADVICE)
         if self._operation is operation:  # a new operation may have started meanwhile

@@ -67,6 +67,8 @@ class RootKey:
         self._wrapping_seal_cache: tuple[bytes, ServerSeal] | None = None
         self._last_healthy = -math.inf  # when all seals were last reachable
         self._fully_wrapped = True
+        self._recovery_keys: dict[bytes, bytes] = {}
+        """The recovery key by its wrapped form, to wrap it again after the seal has retired that version of its key."""
         self._problems = barrier.health.problems
         self.on_unseal_key: Callable[[bytes], Awaitable[None]] | None = None
         """Called with each unseal key that is submitted or generated, before it is used. A dev server saves it."""
@@ -223,7 +225,7 @@ class RootKey:
         root_key, recovery = os.urandom(KEY_SIZE), await self._physical.get(RECOVERY_KEY)
         raw = {STORED_ROOT: await self.seal.wrap(root_key), SEAL_CONFIG: self.dump_config(config)}
         if recovery is not None:
-            raw[RECOVERY_KEY] = await self.seal.wrap(await self.seal.unwrap(recovery))
+            raw[RECOVERY_KEY] = await self.wrap_recovery_key(await self._unwrap_recovery_key(recovery))
         return await self._store(root_key, raw, {})
 
     async def replace_seal_key(
@@ -245,7 +247,7 @@ class RootKey:
         if self.uses_shamir:
             return await self.replace_seal_key(secret, config, entries)
         root_key = os.urandom(KEY_SIZE)
-        raw = {STORED_ROOT: await self.seal.wrap(root_key), RECOVERY_KEY: await self.seal.wrap(secret)}
+        raw = {STORED_ROOT: await self.seal.wrap(root_key), RECOVERY_KEY: await self.wrap_recovery_key(secret)}
         if self.on_unseal_key is not None:
             await self.on_unseal_key(secret)
         return await self._store(root_key, raw | {SEAL_CONFIG: self.dump_config(config)}, entries)
@@ -266,7 +268,7 @@ class RootKey:
             await self._store(root_key, raw, {SHAMIR_KEY: secret}, locks_out=False)
         else:
             raw |= {STORED_ROOT: await self.seal.wrap(root_key), SHAMIR_KEY: None}
-            raw[RECOVERY_KEY] = await self.seal.wrap(secret)
+            raw[RECOVERY_KEY] = await self.wrap_recovery_key(secret)
             await self._store(root_key, raw, {})
         _log.info("seal migration complete: the seal is now %s. %s", self.seal.type, LEAK_ADVICE)
 
@@ -287,7 +289,26 @@ class RootKey:
         _log.warning("%s", warning)
         return [warning]
 
+    # The recovery key
+
+    async def wrap_recovery_key(self, secret: bytes) -> bytes:
+        wrapped = await self.seal.wrap(secret)
+        self._recovery_keys[wrapped] = secret
+        return wrapped
+
+    async def _unwrap_recovery_key(self, wrapped: bytes) -> bytes:
+        secret = self._recovery_keys.get(wrapped) or await self.seal.unwrap(wrapped)
+        self._recovery_keys = {wrapped: secret}
+        return secret
+
+    def forget_recovery_key(self) -> None:
+        self._recovery_keys = {}
+        self.expire_health_check()  # which reads it again
+
     # Seal health checks
+
+    def expire_health_check(self) -> None:
+        self._last_healthy = -math.inf
 
     @property
     def failing(self) -> dict[str, float]:
@@ -314,6 +335,9 @@ class RootKey:
         self._fully_wrapped = status.complete and not status.failures
         if not status.failures:
             self._last_healthy = self._clock.monotonic()
+            with contextlib.suppress(StoreError):  # the scrub reports a damaged one
+                if recovery := await self._physical.get(RECOVERY_KEY):
+                    await self._unwrap_recovery_key(recovery)
         return not status.complete and len(status.failures) < len(self.seal.names)
 
     async def rewrap(self) -> None:

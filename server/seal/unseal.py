@@ -93,7 +93,6 @@ class SealCore:
         self._build = {"version": version, "caveau_version": __version__, "build_date": build_date}
         self.repair_advice = ""  # set if the storage has local files
         self.storage_type = storage_type
-        self.completed_rekeys = 0  # by this process
         self._collector = ShareCollector()
         self._nonce = ""
         self._cancel_callbacks: list[Callable[[], None]] = []
@@ -274,6 +273,7 @@ class SealCore:
             await self.hooks.on_seal()
         finally:
             self.barrier.seal()
+            self.root_key.forget_recovery_key()
             self._reset_progress()
             self.cancel_operations()
 

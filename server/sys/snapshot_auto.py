@@ -14,7 +14,9 @@ from ...framework.messages import Advice, Trial
 from ...framework.wire import LINE, PASTED, SECONDS
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
-from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule, Schedules
+from ..maintenance.snapshots.records import CONFIG_PREFIX, STATUS_PREFIX, Schedule, Status, ledger_key
+from ..maintenance.snapshots.restore_report import REPORT_KEY
+from ..maintenance.snapshots.schedule import Schedules
 from ..mounts.route_groups import RouteGroup
 
 _STORAGE_TYPES = ("local", "aws-s3")
@@ -44,7 +46,7 @@ class ScheduleParams(ScheduleName):
         str, Field("Type of storage: local or aws-s3. azure-blob and google-gcs are not supported.", PASTED)
     ] = ""
     local_max_space: Annotated[
-        int, Field("Maximum total size of the snapshots in the directory, in bytes; 0 for no limit.")
+        int, Field("Maximum total size of this cluster's snapshots in the directory, in bytes; 0 for no limit.")
     ] = 0
     local_mount_point: Annotated[
         str, Field("Mount point of the directory's disk. Snapshots fail while no disk is mounted there.", LINE)
@@ -113,15 +115,20 @@ class SnapshotAutoRoutes(RouteGroup):
                 "used with the new endpoint"
             )
         fields = {key: values.pop(key) for key in _SCHEDULE_FIELDS}
-        for name in ("local_mount_point", "keep_latest"):
-            if not values[name]:  # so that a schedule from an earlier release counts as unchanged
-                del values[name]
+        if not values["local_mount_point"]:
+            del values["local_mount_point"]
+        if "keep_latest" not in {*p.given, *previous}:  # ``caveau setup`` turns it on unless the owner has chosen
+            del values["keep_latest"]
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
         if p.given - {"name"} and schedules.is_in_effect(schedule):
             # A snapshot would displace an older one. The entry is written anyway, because it may be damaged.
             self.area.of(req).put(CONFIG_PREFIX + p.name, schedule.dump())
+            if schedule != old:
+                req.on_commit(lambda: schedules.activate(schedule, schedules.statuses.get(p.name, Status())))
         else:
+            if "local_mount_point" in p.given:
+                req.on_commit(lambda: schedules.retention.forget_mount_point(p.name))
             status = await schedules.set(self.area.of(req), schedule)
             req.on_commit(lambda: schedules.activate(schedule, status))
             req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
@@ -131,8 +138,8 @@ class SnapshotAutoRoutes(RouteGroup):
         warnings = []
         if others:
             warnings.append(
-                f"The schedule {others[0]} has the same destination and file_prefix, so each deletes the "
-                "other's snapshots: change the file_prefix of one of them."
+                f"The schedule {others[0]} has the same destination and file_prefix, so their snapshots "
+                "look alike: change the file_prefix of one of them."
             )
         if values["storage_type"] == "local" and p.aws_s3_bucket:
             warnings.append(Advice("aws_s3_bucket is ignored, because storage_type is local."))
@@ -143,15 +150,35 @@ class SnapshotAutoRoutes(RouteGroup):
         """Delete a schedule. Its snapshots remain."""
         self.area.of(req).delete(CONFIG_PREFIX + p.name)
         self.area.of(req).delete(STATUS_PREFIX + p.name)
+        self.area.of(req).delete(ledger_key(p.name))
         req.on_commit(lambda: self.schedules.remove(p.name))
+
+    @delete("storage/raft/snapshot-auto/kept/{name}", sudo=True)
+    async def dismiss_kept_snapshots(self, req: CoreRequest, p: ScheduleName) -> None:
+        """Dismiss the problem about the snapshots that a schedule has found, but has not taken. They remain."""
+        retention, name = self.schedules.retention, self.schedules.find(p.name).name
+        self.area.of(req).put(ledger_key(name), retention.dismissed(name).dump())
+        req.on_commit(lambda: retention.update(name, retention.dismissed(name)))
+
+    @delete("storage/restore-report", sudo=True)
+    async def dismiss_restore_report(self, req: CoreRequest, p: NoParams) -> None:
+        """Dismiss the problems that name what a restore has undone."""
+        self.area.of(req).delete(REPORT_KEY)
+        req.on_commit(self.schedules.restore_report.clear)
 
     @read("storage/raft/snapshot-auto/status/{name}", sudo=True)
     async def schedule_status(self, req: CoreRequest, p: ScheduleName) -> dict[str, Any]:
-        """Show the results of a schedule's last snapshots."""
+        """Show the results of a schedule's last snapshots.
+
+        lacks_current_keys is present, and true, until the schedule has stored a snapshot with the current keys.
+        """
         schedules = self.schedules
         schedule = schedules.find(p.name)
         status = schedules.statuses[p.name]
         since, url = schedules.in_progress.get(p.name, (0.0, ""))
+        optional: dict[str, Any] = {"lacks_current_keys": True} if await schedules.lacks_current_keys(status) else {}
+        if schedule.keeps_latest or status.latest:
+            optional["latest_snapshot_file"] = status.latest
         return {
             "consecutive_errors": status.errors + status.latest_errors,
             "last_snapshot_start": optional_rfc3339(status.started),
@@ -163,7 +190,7 @@ class SnapshotAutoRoutes(RouteGroup):
             "next_snapshot_start": optional_rfc3339(status.due),
             "snapshot_start": optional_rfc3339(since),
             "snapshot_url": url,
-        } | ({"latest_snapshot_file": status.latest} if schedule.keeps_latest else {})
+        } | optional
 
 
 def _validate_schedule(values: dict[str, Any]) -> None:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.errors import InvalidRequest
+from ...framework.messages import Advice
 from ..access.requests.request import CoreRequest
 from ..maintenance.snapshots.target import INCOMPLETE_SUFFIX
 from ..mounts.route_groups import RouteGroup
@@ -37,29 +38,30 @@ class SnapshotRoutes(RouteGroup):
         return Response(stream=content, headers=headers)
 
     @update("storage/raft/snapshot", writes=False, streams=True)
-    async def restore_snapshot(self, req: CoreRequest, p: RestoreParams) -> None:
+    async def restore_snapshot(self, req: CoreRequest, p: RestoreParams) -> Response:
         """Restore a snapshot of this cluster from the request body. This resets all stored data to that time.
 
         The whole snapshot is checked before anything changes. The server must have the same keys as the one that saved
-        it.
+        it, and must not have had a lockdown since.
         """
-        await self._restore(req, p, force=False)
+        return await self._restore(req, p, force=False)
 
     @update("storage/raft/snapshot-force", writes=False, sealed=True, streams=True)
-    async def force_snapshot(self, req: CoreRequest, p: RestoreParams) -> None:
+    async def force_snapshot(self, req: CoreRequest, p: RestoreParams) -> Response:
         """Restore a snapshot of another cluster. From then on, the unseal keys of that cluster apply here.
 
         An uninitialized server accepts a snapshot from anyone, just as anyone can initialize it.
         """
         if req.token is None:
             await self.snapshots.check_uninitialized(req.logical_request.peer)
-        await self._restore(req, p, force=True)
+        return await self._restore(req, p, force=True)
 
-    async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> None:
+    async def _restore(self, req: CoreRequest, p: RestoreParams, *, force: bool) -> Response:
         """Replace the whole store with the snapshot in the request body. ``force`` also accepts a snapshot from
         another cluster or with older unseal keys.
         """
         if (content := req.logical_request.content) is None:
             raise InvalidRequest("the request body must be a snapshot")
         authorize = None if req.token is None else req.authorize_again
-        await self.snapshots.restore(content, authorize, force=force, allow_incomplete=p.allow_incomplete)
+        undone = await self.snapshots.restore(content, authorize, force=force, allow_incomplete=p.allow_incomplete)
+        return Response(warnings=[*map(Advice, undone)])

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from ...framework import Field, NoParams, Params, Response, read, update
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, PermissionDenied, StoreError
+from ...framework.messages import Advice
 from ...framework.toolkit.kv_backend import noop_handler
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
@@ -61,7 +62,7 @@ class StoredSnapshotRoutes(RouteGroup):
         return Response({"snapshots": listed}, warnings=warnings)
 
     @update("storage/raft/scheduled-snapshots/restore", sudo=True, writes=False)
-    async def restore_stored_snapshot(self, req: CoreRequest, p: StoredSnapshotParams) -> None:
+    async def restore_stored_snapshot(self, req: CoreRequest, p: StoredSnapshotParams) -> Response:
         """Restore a snapshot that a schedule has stored. This resets all stored data to that time.
 
         This also requires the update capability on sys/storage/raft/snapshot, and checks the snapshot like that path.
@@ -80,4 +81,5 @@ class StoredSnapshotRoutes(RouteGroup):
                 raise PermissionDenied
 
         async with aclosing(read_snapshot(schedule, self.clock, p.file)) as content:
-            await self.snapshots.restore(content, authorize, force=False, allow_incomplete=p.allow_incomplete)
+            undone = await self.snapshots.restore(content, authorize, force=False, allow_incomplete=p.allow_incomplete)
+        return Response(warnings=[*map(Advice, undone)])

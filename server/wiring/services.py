@@ -9,6 +9,7 @@ from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
 from ..access.tokens import lease_parents
 from ..installation import VERSIONS_KEY
+from ..maintenance.snapshots.restore_report import REPORT_KEY
 from ..maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX
 from .kernel_services import KERNEL_SERVICES, inspector, proofs
 from .scope import Scope, Services
@@ -182,7 +183,10 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "trust_system_time": lambda req: s.core.timekeeper.confirm(root_view(req)),
         "clear_lost_writes": s.core.storage_monitor.acknowledge_lost_writes,
     },
-    "SnapshotAutoRoutes": lambda s: {"area": s.area(CONFIG_PREFIX, STATUS_PREFIX), "schedules": s.core.schedules},
+    "SnapshotAutoRoutes": lambda s: {
+        "area": s.area(CONFIG_PREFIX, STATUS_PREFIX, REPORT_KEY),
+        "schedules": s.core.schedules,
+    },
     "UiHeaderRoutes": lambda s: _setting(s, s.core.ui_headers),
     "WebhookRoutes": _webhooks,
     "WhoCanRoutes": lambda s: {"inspector": inspector(s)},

@@ -8,6 +8,7 @@ from __future__ import annotations
 import binascii
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import ClassVar, Self
 
 from cryptography.exceptions import InvalidTag
@@ -68,19 +69,27 @@ class StaticSeal:
         return head + nonce + self._key(self._current).encrypt(nonce, plaintext, _CONTEXT + head)
 
     async def unwrap(self, wrapped: bytes) -> bytes:
-        """Decrypt the output of ``wrap`` with the configured key that it names. Raises WrongSealKey if that key does
-        not match.
+        """Decrypt the output of ``wrap`` with any configured key. Raises WrongSealKey if none matches.
+
+        The key need not have its original ID, because an owner who restores a snapshot has often saved only the key.
         """
-        name, end = self._parse_key_name(wrapped)
-        try:
-            return self._key(name).decrypt(
-                wrapped[end : end + _NONCE_SIZE], wrapped[end + _NONCE_SIZE :], _CONTEXT + wrapped[:end]
-            )
-        except (InvalidTag, ValueError):
-            raise WrongSealKey(
-                f"the configured key {name!r} is not the key that sealed the store, or the store is damaged"
-                f"{_KEY_FILE_ADVICE}"
-            ) from None
+        for plaintext in self._decryptions(wrapped).values():
+            return plaintext
+        name = self._parse_key_name(wrapped)[0]
+        self._key(name)  # raises a more helpful error for an unknown ID
+        raise WrongSealKey(
+            f"the configured key {name!r} is not the key that sealed the store, or the store is damaged"
+            f"{_KEY_FILE_ADVICE}"
+        )
+
+    def _decryptions(self, wrapped: bytes) -> dict[str, bytes]:
+        """Return the plaintext by the ID of each key that decrypts it."""
+        end, plaintexts = self._parse_key_name(wrapped)[1], {}
+        nonce, ciphertext = wrapped[end : end + _NONCE_SIZE], wrapped[end + _NONCE_SIZE :]
+        for name, key in self._keys.items():
+            with suppress(InvalidTag, ValueError):
+                plaintexts[name] = key.decrypt(nonce, ciphertext, _CONTEXT + wrapped[:end])
+        return plaintexts
 
     async def unwrap_old(self, key_id: str, ciphertext: bytes) -> bytes:
         """Decrypt a value that an OpenBao static seal encrypted with the key ``key_id``. Implements
@@ -95,7 +104,8 @@ class StaticSeal:
             ) from None
 
     async def is_current(self, wrapped: bytes) -> bool:
-        return self._parse_key_name(wrapped)[0] == self._current
+        fitting = self._decryptions(wrapped)  # damage is left to the scrub
+        return self._parse_key_name(wrapped)[0] == self._current and (self._current in fitting or not fitting)
 
     async def close(self) -> None:
         self._keys = {}
@@ -127,14 +137,14 @@ def _read_key(setting: str, source: str) -> bytes:
         content = read_reference(setting, source)
     except InvalidRequest as error:
         raise InvalidRequest(f"{error}{advice}") from None
-    key = _decode_key(source.encode() if content is None else content)
+    key = decode_key(source.encode() if content is None else content)
     if key is None:
         hint = advice if "://" in source else "; to read the key from a file, use file:///PATH"
         raise InvalidRequest(f"{setting}: the key must be {_KEY_SIZE} bytes, either raw, in hex or in base64{hint}")
     return key
 
 
-def _decode_key(raw: bytes) -> bytes | None:
+def decode_key(raw: bytes) -> bytes | None:
     """Decode a 32-byte key that is raw, hex or base64. Return None if it is none of these."""
     if len(raw) == _KEY_SIZE:
         return raw

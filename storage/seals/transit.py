@@ -109,7 +109,8 @@ class TransitSeal:
             response = await self._post(self._paths["decrypt"], {"ciphertext": wrapped.decode(errors="replace")})
         except VaultApiError as error:
             if error.response_status == 400:
-                raise WrongSealKey(str(error)) from None
+                hint = " (lower the transit key's min_decryption_version)" if "too old" in str(error) else ""
+                raise WrongSealKey(f"{str(error).rstrip()}{hint}") from None
             raise
         return base64text.decode(self._field(response, "plaintext"))
 

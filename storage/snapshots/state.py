@@ -25,8 +25,8 @@ _SIZES_SQL = f"SELECT k, {VALUE_SIZE} FROM kv ORDER BY k"  # noqa: S608 - a cons
 class State:
     """The SQLite state file of a snapshot, as a read-only ``Physical`` store."""
 
-    def __init__(self, path: Path) -> None:
-        """Open and validate the whole file at ``path``. Raises InvalidRequest if it is invalid.
+    def __init__(self, path: Path, *, is_verified: bool = False) -> None:
+        """Open the file at ``path``, and validate all of it unless it ``is_verified``. Raises InvalidRequest.
 
         This is slow, so do not call it on the event loop.
         """
@@ -34,7 +34,8 @@ class State:
         try:
             self._reader = open_reader(path)
             try:
-                _validate(self._reader)
+                if not is_verified:
+                    _validate(self._reader)
             except BaseException:
                 self._reader.close()
                 raise

@@ -87,7 +87,7 @@ class LostWrites:
             await self._raise(replace(self._alarm, data_time=details))
 
     def give_notice(self, now: float, details: str, meta: Mapping[str, Any]) -> None:
-        """Tell the owner of a newer snapshot, without changing any status or the pruning of schedules."""
+        """Tell the owner of a newer snapshot, and stop the pruning of schedules, without changing any status."""
         self._notice = _alarm_for_snapshot(now, details, meta)
         self._health.problems.report("storage_outdated", "", AdvanceNotice(details.removesuffix(".")))
 

@@ -52,7 +52,7 @@ class StorageMonitor:
         self._seal, self._lost_writes, self._scheduled = seal, lost_writes, scheduled
         self._current, self._role, self._namespaces = current, role, namespaces
         self.health = seal.barrier.health
-        self.seal_check = SealCheck(seal)
+        self.seal_check = SealCheck(seal, lambda: role().is_leader)
         self.scrub: Scrub | None = None
         self.last_end, self.last_entries, self.last_error = 0.0, 0, ""
         self._scheduler: asyncio.Task[None] | None = None

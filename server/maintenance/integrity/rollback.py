@@ -2,7 +2,8 @@
 
 Such a directory is consistent in itself, so only a snapshot can show that it lacks writes. The node serves it anyway,
 because the operator may have replaced it on purpose, but raises the alarm for lost writes, which also stops the
-deletion of snapshots. By default, ``sqlite`` storage only gives a notice, because test suites reset it in the same way.
+deletion of snapshots. By default, ``sqlite`` storage gives a notice instead, which does the same but changes no status,
+because test suites reset it in the same way.
 """
 
 from __future__ import annotations

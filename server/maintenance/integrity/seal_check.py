@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from typing import NamedTuple
 
 from ....framework.errors import CorruptEntry, InvalidRequest, StoreError
 from ....storage.health import Finding
+from ....storage.seals import LOCAL_SEAL_TYPES
 from ....storage.seals.shamir import ShamirSeal
 from ...seal.root_key import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ...seal.unseal import SealCore
@@ -31,7 +33,8 @@ class SealCheck:
     alone differs from the last intact entries, it is damaged.
     """
 
-    def __init__(self, seal: SealCore) -> None:
+    def __init__(self, seal: SealCore, is_leader: Callable[[], bool]) -> None:
+        self._is_leader = is_leader
         self._seal, self._health = seal, seal.barrier.health
         self._intact: _Entries | None = None
         self._health.subscribe(self._on_change)
@@ -53,6 +56,13 @@ class SealCheck:
         with suppress(StoreError):  # the seal is unreachable, or needs a damaged entry; both are reported elsewhere
             entries = await self._read()
             damaged = await self._find_damage(entries)
+            if STORED_ROOT in damaged and await self._has_newer_seal_key():
+                # The seal may have retired the version that has wrapped the root key. Only a server that is still
+                # unsealed can wrap it again, and a standby leaves that to the active node.
+                self._seal.root_key.expire_health_check()
+                await self._seal.maintain(writes=self._is_leader())
+                if self._intact and self._intact.stored_root == entries.stored_root:
+                    return
             if entries != await self._read():
                 return  # the keys were replaced during the check
             self._health.clear_entries({*_KEYS} - damaged)
@@ -60,6 +70,10 @@ class SealCheck:
                 self._health.report("entry", key, str(CorruptEntry(key)))
             if not damaged:
                 self._intact = entries
+
+    async def _has_newer_seal_key(self) -> bool:
+        self._seal.root_key.expire_health_check()
+        return self._seal.mechanism.type not in LOCAL_SEAL_TYPES and await self._seal.root_key.check_seals()
 
     async def repair_config(self) -> bool:
         """Store the last intact configuration again if it belongs to the stored keys, and return whether it does."""

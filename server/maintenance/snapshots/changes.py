@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 
+from ....storage.conflict_queue import REVOCATION
 from ....storage.transaction import Transaction
 
 MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0, 1800.0 / (1 << 20)
@@ -23,5 +24,7 @@ def pause_after(snapshot_bytes: int) -> float:
 
 
 def is_change(txn: Transaction) -> bool:
+    if txn.rank & REVOCATION:  # a restore would bring back the revoked token
+        return True
     # A login also updates entries that otherwise count, such as a secret ID or a passkey with its last use.
     return not txn.is_login and not all(map(_ROUTINE_KEY.match, txn.written_keys))

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import html
+import io
 import os
 import re
 from base64 import b64encode
@@ -24,11 +25,13 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest, StoreError
 from ....framework.records import record_class
 from ....framework.wire import LINE
+from ....storage.snapshot_file import read_meta
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
 
 _CHUNK_BYTES = 1 << 20
+_META_BYTES = 16 << 10  # the start of a snapshot, which has its metadata
 _REQUEST_TIMEOUT_SECONDS = 3600.0  # for a whole request, such as an upload
 _RETRY_SECONDS = 60.0  # how long transient errors are retried
 _READ_TIMEOUT_SECONDS = 120.0  # without receiving any data
@@ -42,6 +45,13 @@ _NO_CREDENTIALS = "aws_access_key_id and aws_secret_access_key are required, her
 
 class _AccessDenied(StoreError):
     """The credentials do not permit the operation."""
+
+
+class _Missing(StoreError):
+    """There is no such object or bucket, or the object is empty."""
+
+
+_ERROR_CLASSES = {403: _AccessDenied, 404: _Missing, 416: _Missing}
 
 
 @record_class(frozen=True, slots=True)
@@ -79,6 +89,17 @@ class Bucket:
         async with self._request(clock, "GET", name) as response:
             async for chunk in response.content.iter_chunked(_CHUNK_BYTES):
                 yield chunk
+
+    async def cluster_id(self, clock: Clock, name: str) -> str | None:
+        """Return the ID of a snapshot's cluster, "" if there is no such snapshot, or None if reading is denied."""
+        try:
+            async with self._request(clock, "GET", name, headers={"range": f"bytes=0-{_META_BYTES - 1}"}) as response:
+                start = await read_body(response, _META_BYTES)
+        except _AccessDenied:
+            return None
+        except _Missing:
+            return ""
+        return str((await asyncio.to_thread(read_meta, io.BytesIO(start))).get("cluster_id", ""))
 
     async def delete(self, clock: Clock, name: str) -> None:
         async with self._request(clock, "DELETE", name):
@@ -153,7 +174,7 @@ class Bucket:
                     text = await _read_response(response)
                     delay = retries.next_delay(response.status, response.headers.get("Retry-After", ""), text)
                     if delay is None:
-                        error_class = _AccessDenied if response.status == 403 else StoreError
+                        error_class = _ERROR_CLASSES.get(response.status, StoreError)
                         raise error_class(f"s3://{self.name}/{key}: {_error_message(response.status, text)}")
                 await asyncio.sleep(delay)
         except TransportError as error:

@@ -4,36 +4,42 @@ A snapshot counts as successful only after it is verified: its file is unpacked 
 with the root key, and every entry is decrypted. It is then sent to its target, where the oldest snapshots are deleted.
 A snapshot of damaged storage is stored too, with a different suffix, but does not count as successful.
 
-With ``keep_latest``, a schedule also stores a snapshot soon after a change, which its next snapshot replaces.
+With ``keep_latest``, a schedule also stores a snapshot soon after a change, which its next snapshot replaces. Every
+schedule stores such a snapshot when the keys change.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import hashlib
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import field, replace
+from dataclasses import replace
 from math import inf
 from time import perf_counter
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, NamedTuple
 
 from ....framework.backoff import Backoff
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, InvalidRequest, StoreError, existing
+from ....framework.errors import CaveauError, StoreError, existing
 from ....framework.metrics import Metrics, Value, value
-from ....framework.problems import Job
-from ....framework.records import record_class
+from ....framework.problems import Job, Problem
 from ....framework.storage import View
-from ....framework.stored_record import StoredRecord, later_field
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.data_file import RetainsLog
 from ....storage.repair.location import location_of
 from ....storage.store import Store, Transaction
-from ...seal.root_key import UNENCRYPTED_KEYS
+from ...seal.root_key import RECOVERY_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from .changes import MIN_PAUSE_SECONDS, is_change, pause_after
-from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, prune, target_from_options
+from .records import CONFIG_PREFIX as CONFIG_PREFIX
+from .records import STATUS_PREFIX as STATUS_PREFIX
+from .records import UNKNOWN_KEYS, Status
+from .records import Schedule as Schedule
+from .restore_report import RestoreReport
+from .retention import Ledger, Retention, read_ledger
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted
 
 if TYPE_CHECKING:
     from .own import OwnSnapshot
@@ -41,63 +47,21 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.snapshots.schedule")
 
-CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
+_ROLLBACK_PROBLEMS = ("storage_lost_writes", "storage_outdated")
+_MAX_RECORDED_FAILURES = 10
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
 _MOUNT_GRACE_SECONDS = 90.0  # at boot, the server can be ready before a disk is mounted
 
 
-@record_class(frozen=True, slots=True)
-class Schedule(StoredRecord):
-    name: str
-    interval: int  # seconds
-    retain: int
-    file_prefix: str
-    options: Mapping[str, Any] = field(repr=False)  # the target's API fields; includes secrets
+class Carryover(NamedTuple):
+    """What the server knew before a restore. The destinations do not go back in time with the data."""
 
-    @property
-    def keeps_latest(self) -> bool:
-        return bool(self.options.get("keep_latest"))
-
-    def target(self) -> Target:
-        """Create the snapshot target. Raises InvalidRequest if its options are invalid."""
-        return target_from_options(self.options)
-
-    def conflicts_with(self, other: Schedule) -> bool:
-        """Return whether the retention of one schedule would delete the snapshots of the other."""
-        if self.file_prefix != other.file_prefix or not (self.retain or other.retain):
-            return False
-        try:
-            return self.target().url("") == other.target().url("")
-        except InvalidRequest:  # the credentials are no longer in the server's environment
-            return False
-
-
-@record_class(frozen=True, slots=True)
-class Status(StoredRecord):
-    """Times are in seconds since the epoch, and 0 means never. ``good`` is the end of the last successful snapshot."""
-
-    due: float = 0.0
-    started: float = 0.0
-    ended: float = 0.0
-    error: str = ""
-    errors: int = 0
-    url: str = ""
-    good: float = 0.0
-    latest: str = later_field("", ignorable=True)
-    """The name of the latest snapshot. Only this file is replaced, so one with writes that a restore undid stays."""
-    latest_error: str = later_field("", ignorable=True)
-    latest_errors: int = later_field(0, ignorable=True)
-
-    @property
-    def incomplete(self) -> bool:
-        """Whether the last stored snapshot is of damaged storage."""
-        return self.url.endswith(INCOMPLETE_SUFFIX)
-
-    def is_due(self, now: float) -> bool:
-        """Return whether the next snapshot is due. It is if the clock was ahead when the last one started."""
-        return not self.started <= now < self.due
+    cluster_id: str
+    ledgers: Mapping[str, Ledger]
+    keys: Mapping[str, str]
+    time: float
 
 
 class Schedules:
@@ -116,6 +80,12 @@ class Schedules:
         self._saved_versions: dict[str, tuple[int, int]] = {}
         """What each schedule's last snapshot has. After an unseal this is unknown, which counts as a change."""
         self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
+        self._loaded_at = 0.0  # on the monotonic clock
+        self.retention, self.restore_report = Retention(self._clock), RestoreReport()
+        self._carryover: Carryover | None = None
+        seal.problems.derive("snapshots_kept", self.retention.problems, log=True)
+        seal.problems.derive("restore", self.restore_report.problems, log=True)
+        seal.problems.subscribe(self._on_problem)
         self._snapshot_bytes = 0  # of the last one
         self._changed = asyncio.Event()
         self._round_finished = asyncio.Event()
@@ -124,18 +94,60 @@ class Schedules:
     async def load(self, store: Store) -> None:
         """Load the schedules, before anyone can change them."""
         self._store, store.observe_commit = store, self._observe_commit
+        self._loaded_at = self._clock.monotonic()
+        await self.restore_report.load(store)
         for name in await store.list(CONFIG_PREFIX):
             raw, status = await get_intact(store, CONFIG_PREFIX + name), await get_intact(store, STATUS_PREFIX + name)
             if raw is not None:
                 self.all[name] = Schedule.load(raw)
-                self.statuses[name] = Status.load(status) if status else Status()
+                self.statuses[name] = await self._load_ledger(store, name, Status.load(status) if status else Status())
                 self._report(name, self.statuses[name])
                 self._paused_until[name] = self._clock.monotonic() + MIN_PAUSE_SECONDS
-                if self.all[name].options.get("local_mount_point"):
+                if self._mount_point(self.all[name]):
                     due = max(self.statuses[name].due, self._clock.time() + _MOUNT_GRACE_SECONDS)
                     self.statuses[name] = replace(self.statuses[name], due=due)
             else:
                 self._health.report("backup", name, "the schedule is damaged: run `caveau operator verify -repair`")
+        self._carryover = None
+
+    async def _load_ledger(self, store: Store, name: str, status: Status) -> Status:
+        """Load a schedule's ledger, and return its status as it is after an upgrade or a restore."""
+        ledger, keys = await read_ledger(store, name, status, self._clock.time()), status.keys
+        if carryover := self._carryover:
+            is_same_cluster = carryover.cluster_id == self._cluster_id
+            before = carryover.ledgers.get(name) if is_same_cluster else None
+            ledger = ledger.after_restore(before, carryover.time)
+            keys = carryover.keys[name] if before and before.destination == ledger.destination else UNKNOWN_KEYS
+        elif not keys:  # a new unseal key always comes with a new encryption key
+            is_current = not status.errors and self._seal.barrier.keyring.active_term.installed < status.started
+            keys = (is_current and await self._read_keys()) or UNKNOWN_KEYS
+        if keys == status.keys and not carryover:
+            self.retention.ledgers[name] = ledger
+            return status
+        status, self.retention.ledgers[name] = replace(status, keys=keys), Ledger()
+        self.retention.update(name, ledger)
+        await self._save_status(name, status)
+        return status
+
+    def prepare_restore(self, undone: Mapping[str, str]) -> Callable[[], None]:
+        """Return a function to call once the data is replaced, and before it is loaded. See ``undone_by``."""
+        keys = {name: status.keys for name, status in self.statuses.items()}
+        carryover = Carryover(self._cluster_id, {**self.retention.ledgers}, keys, self._clock.time())
+        report = {**self.restore_report.undone, **undone}
+
+        def on_replaced() -> None:
+            self._carryover, self.restore_report.pending = carryover, report
+
+        return on_replaced
+
+    def _on_problem(self, problem: Problem, is_present: bool) -> None:
+        if problem.kind in _ROLLBACK_PROBLEMS and not is_present:
+            self.retention.accept_data()
+            self._changed.set()
+
+    @property
+    def _cluster_id(self) -> str:
+        return self._seal.hooks.cluster()["cluster_id"]
 
     def start(self) -> None:
         """Start taking snapshots in the background. The server must be unsealed."""
@@ -150,7 +162,8 @@ class Schedules:
         await tasks.cancel_and_wait(task)
         self._metrics.drop("snapshots")
         self.all, self.statuses, self.in_progress, self._store = {}, {}, {}, None
-        self._saved_versions, self._paused_until = {}, {}
+        self._saved_versions, self._paused_until, self.retention.ledgers = {}, {}, {}
+        self.restore_report.clear()
 
     # Configuration
 
@@ -163,13 +176,13 @@ class Schedules:
         commit.
         """
         view.put(CONFIG_PREFIX + schedule.name, schedule.dump())
-        status = replace(self.statuses.get(schedule.name, Status()), due=self._clock.time())
+        status = replace(self.statuses.get(schedule.name, Status(keys=UNKNOWN_KEYS)), due=self._clock.time())
         view.put(STATUS_PREFIX + schedule.name, status.dump())
         return status
 
     def is_in_effect(self, schedule: Schedule) -> bool:
         """Return whether this exact schedule is running, and has no failure that another snapshot could end."""
-        if self.all.get(schedule.name) != schedule:
+        if schedule.name not in self.all or self.all[schedule.name].differences(schedule):
             return False
         status = self.statuses[schedule.name]
         return not (status.errors or status.error or status.latest_errors) or (
@@ -179,12 +192,14 @@ class Schedules:
     def activate(self, schedule: Schedule, status: Status) -> None:
         """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
+        self.retention.ledgers.setdefault(schedule.name, Ledger())
         self._changed.set()
 
     def remove(self, name: str) -> None:
         """Remove a schedule and its status from memory."""
         self.all.pop(name, None)
         self.statuses.pop(name, None)
+        self.retention.ledgers.pop(name, None)
         self._saved_versions.pop(name, None)
         self._paused_until.pop(name, None)
         self._pruning(name).clear()
@@ -240,22 +255,55 @@ class Schedules:
 
     async def take_due_snapshots(self) -> None:
         for name, schedule in list(self.all.items()):
+            needs_new_keys = await self._needs_new_keys(schedule)
             if self.all.get(name) is not schedule:  # changed or deleted while another snapshot was taken
                 continue
-            if self.statuses[name].is_due(self._clock.time()):
+            # A schedule that never deletes may lack the permission to replace a latest snapshot.
+            only_adds = not (schedule.retain or schedule.keeps_latest)
+            if self.statuses[name].is_due(self._clock.time()) or (needs_new_keys and only_adds):
                 status = await self._take_snapshot(schedule)
-            elif self._needs_latest(schedule):
+            elif needs_new_keys or self._needs_latest(schedule):
                 status = await self._take_latest(schedule)
             else:
                 continue
             if self.all.get(name) is schedule:
                 self.statuses[name] = status
                 self._report(name, status)
-                assert self._store is not None
-                try:
-                    await self._store.change({STATUS_PREFIX + name: status.dump()})
-                except CaveauError as error:  # continue with the other schedules
-                    _log.error("the status of the snapshot %r could not be stored: %s", name, error)
+                await self._save_status(name, status)
+        await self._save_ledgers()
+
+    async def _save_status(self, name: str, status: Status) -> None:
+        assert self._store is not None
+        await self.retention.save(self._store, {STATUS_PREFIX + name: status.dump()})
+
+    async def _save_ledgers(self) -> None:
+        assert self._store is not None
+        await self.retention.save(self._store, {})
+
+    async def _read_keys(self) -> str:
+        """Return a hash of the wrapped root key and recovery key, which are no secret, or "" if they are unreadable."""
+        with contextlib.suppress(CaveauError):
+            entries = [await self._seal.physical.get(key) or b"" for key in (STORED_ROOT, RECOVERY_KEY)]
+            return hashlib.sha256(b"".join(entries)).hexdigest()[:16]
+        return ""
+
+    async def lacks_current_keys(self, status: Status) -> bool:
+        """Return whether the keys have changed since the schedule's last complete snapshot."""
+        return await self._read_keys() not in ("", status.keys)
+
+    async def _needs_new_keys(self, schedule: Schedule) -> bool:
+        """Return whether to store the new keys now. A schedule that has to wait for a retry reports a problem."""
+        status, now = self.statuses.get(schedule.name), self._clock.monotonic()
+        if status is None or status.errors or self._health.damaged or not await self.lacks_current_keys(status):
+            return False
+        if status.latest_errors:
+            return now >= self._paused_until.get(schedule.name, -inf)
+        if (mount_point := self._mount_point(schedule)) and now < self._loaded_at + _MOUNT_GRACE_SECONDS:
+            return await is_mounted(mount_point)
+        return True
+
+    def _mount_point(self, schedule: Schedule) -> str:
+        return schedule.options.get("local_mount_point") or self.retention.of(schedule.name).mount_point
 
     def _observe_commit(self, txn: Transaction) -> None:
         if self.all and is_change(txn):
@@ -266,8 +314,8 @@ class Schedules:
 
     @property
     def _version(self) -> tuple[int, int]:
-        """A value that differs after each change. Rekeys and key rotations are not transactions."""
-        return self._changes + self._seal.completed_rekeys, len(self._seal.barrier.keyring.terms)
+        """A value that differs after each change. A key rotation is not a transaction."""
+        return self._changes, len(self._seal.barrier.keyring.terms)
 
     def _needs_latest(self, schedule: Schedule) -> bool:
         return (
@@ -283,10 +331,11 @@ class Schedules:
         status, started = self.statuses[schedule.name], self._clock.time()
         try:
             destination, name = schedule.target(), file_name(schedule.file_prefix, started, LATEST_SUFFIX)
+            keys = await self._read_keys() or UNKNOWN_KEYS
             await self._store_snapshot(schedule, destination, name, started)
-            replaced, status = status.latest, replace(status, latest=name)
-            if replaced not in ("", name):
-                await destination.delete(self._clock, replaced)
+            replaced, status = status.latest, replace(status, latest=name, keys=keys)
+            if replaced not in ("", name) and not self._health.has("lost_writes"):
+                await self.retention.delete(schedule, destination, replaced)
         except Exception as error:
             _log.error("the latest snapshot of %r could not be replaced: %s", schedule.name, error,
                        exc_info=not isinstance(error, CaveauError))  # fmt: skip
@@ -303,15 +352,24 @@ class Schedules:
         store, version = self._seal.physical, self._version  # a change during the snapshot may not be in it
         self.in_progress[schedule.name] = started, destination.url(name)
         try:
+            await self.retention.claim(schedule, destination, name, self._cluster_id)
+            await self._save_ledgers()
             with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
-                name, incomplete = await self._save_to_target(destination, name)
+                stored, incomplete = await self._save_to_target(destination, name)
+        except Exception:
+            # An upload can arrive although it has failed, but a long outage must not fill the ledger.
+            status = self.statuses.get(schedule.name, Status())
+            if status.errors + status.latest_errors > _MAX_RECORDED_FAILURES:
+                self.retention.forget(schedule, name)
+            raise
         finally:
             self.in_progress.pop(schedule.name, None)
             self._paused_until[schedule.name] = self._clock.monotonic() + pause_after(self._snapshot_bytes)
         if not incomplete:
             self._saved_versions[schedule.name] = version
-        _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(name))
-        return name, incomplete
+        _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(stored))
+        await self.retention.note_stored(schedule, destination, stored, location_of(store))
+        return stored, incomplete
 
     async def _take_snapshot(self, schedule: Schedule) -> Status:
         """Take a snapshot and return the schedule's new status, which records any failure."""
@@ -321,7 +379,7 @@ class Schedules:
         try:
             from .local_directories import remember_directory  # a failed import must not stop the scheduler
 
-            destination = schedule.target()
+            destination, keys = schedule.target(), await self._read_keys() or UNKNOWN_KEYS
             name, incomplete = await self._store_snapshot(schedule, destination, name, started)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
@@ -335,19 +393,22 @@ class Schedules:
         ended = clock.time()
         prune_error = await self._prune(schedule, destination, name, "" if incomplete else previous.latest)
         problems = "; ".join(filter(None, (incomplete and f"{incomplete}; run `caveau operator verify`", prune_error)))
-        good = previous.good if incomplete else ended
-        return Status(started + schedule.interval, started, ended, problems, url=destination.url(name), good=good)
+        good, keys = (previous.good, previous.keys) if incomplete else (ended, keys)
+        url = destination.url(name)
+        return Status(started + schedule.interval, started, ended, problems, url=url, good=good, keys=keys)
 
     async def _prune(self, schedule: Schedule, destination: Target, newest: str, replaced_latest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
             # After lost writes, an earlier snapshot may be the only copy of them.
-            if self._clock.is_in_doubt or self._health.has("lost_writes"):
+            if self._clock.is_in_doubt or any(map(self._health.problems.of_kind, _ROLLBACK_PROBLEMS)):
                 return ""
             if replaced_latest:
-                await destination.delete(self._clock, replaced_latest)
+                await self.retention.delete(schedule, destination, replaced_latest)
             if schedule.retain:
-                await prune(destination, self._clock, schedule.file_prefix, schedule.retain, schedule.interval, newest)
+                created = self._seal.barrier.keyring.terms[1].installed
+                own = await self.retention.survey(schedule, destination, self._cluster_id, created)
+                await self.retention.prune(schedule, destination, own, newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
                          exc_info=not isinstance(error, CaveauError))  # fmt: skip

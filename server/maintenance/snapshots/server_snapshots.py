@@ -37,6 +37,7 @@ from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
+from .comparison import LOCKDOWN, undone_by
 from .local_directories import directory_id
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
@@ -52,6 +53,10 @@ _RESTORE_COPIES = 2
 _OLD_SHARES_MESSAGE = (
     "the snapshot is using a different set of unseal keys: they were replaced after it was taken, and "
     "only the old keys can unseal it; if you have those, use the snapshot-force API to bypass this check"
+)
+_LOCKDOWN_MESSAGE = (
+    "the snapshot is from before a lockdown, so the leaked keys and tokens would work again; to restore it anyway, "
+    "use `caveau operator raft snapshot restore -force` (the snapshot-force API), and then repeat the lockdown"
 )
 _INCOMPLETE_ADVICE = (
     "restore a complete snapshot, or add -allow-incomplete to `caveau operator raft snapshot restore` "
@@ -73,13 +78,15 @@ class ServerSnapshots:
         resume: Callable[[], Awaitable[None]],
         on_data_replaced: Callable[[], None],
         on_restored: Callable[[Mapping[str, Any]], Awaitable[None]],
+        prepare_restore: Callable[[Mapping[str, str]], Callable[[], None]],
     ) -> None:
         """A restore replaces the data between the calls of ``suspend`` and ``resume``.
 
-        ``on_restored`` then receives the metadata of the snapshot.
+        ``on_restored`` then receives the metadata of the snapshot. ``prepare_restore`` is that of ``Schedules``.
         """
         self._seal, self._is_sealed, self._is_leader = seal, is_sealed, is_leader
         self._suspend, self._resume = suspend, resume
+        self._prepare_restore = prepare_restore
         self._on_data_replaced, self._on_restored = on_data_replaced, on_restored
 
     @property
@@ -179,13 +186,13 @@ class ServerSnapshots:
 
     async def restore(
         self, content: AsyncIterator[bytes], authorize: Authorize | None, *, force: bool, allow_incomplete: bool = False
-    ) -> None:
-        """Verify the snapshot in ``content``, and then replace the whole store with it.
+    ) -> list[str]:
+        """Verify the snapshot in ``content``, replace the whole store with it, and return what that has undone.
 
         Without ``force``, the snapshot must come from this server or its cluster, and must be newer than the last
-        change of the unseal keys. During the switch, the server responds as if it were sealed. It stays sealed if its
-        keys do not match the restored data. Raises InvalidRequest, RequestTooLarge, Sealed or StoreError, in which case
-        nothing is changed.
+        lockdown and the last change of the unseal keys. During the switch, the server responds as if it were sealed. It
+        stays sealed if its keys do not match the restored data. Raises InvalidRequest, RequestTooLarge, Sealed or
+        StoreError, in which case nothing is changed.
 
         ``authorize`` is called immediately before the switch, because an upload has no time limit and an older snapshot
         would undo the revocation of the caller's access. Without it, the server must still be uninitialized then.
@@ -208,10 +215,13 @@ class ServerSnapshots:
                 await _check_seal(unpacked, seal.root_key.current_seal_unwraps, _OLD_SHARES_MESSAGE)
             if not allow_incomplete:
                 await self._check_complete(unpacked)
+            undone = {} if authorize is None else await undone_by(unpacked, seal)
+            if LOCKDOWN in undone and not force:
+                raise InvalidRequest(_LOCKDOWN_MESSAGE)
             await asyncio.to_thread(remove_gradually, archive)
             if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
                 await asyncio.to_thread(_check_space_for_restore, unpacked.state)
-            await self._restore(str(unpacked.state), authorize)
+            await self._restore(str(unpacked.state), authorize, undone)
             seal.barrier.health.clear_damage()
             await self._on_restored(unpacked.meta)
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
@@ -219,6 +229,7 @@ class ServerSnapshots:
                 _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")
         if seal.sealed:
             await seal.auto_unseal()
+        return [*undone.values()]
 
     async def _check_complete(self, archive: Archive) -> None:
         """Raise InvalidRequest if a snapshot is marked as incomplete, or has an entry that does not decrypt.
@@ -239,7 +250,7 @@ class ServerSnapshots:
         if damaged := await _run_to_end(find_damage):
             raise InvalidRequest(f"the snapshot has damaged entries ({len(damaged)}): {_INCOMPLETE_ADVICE}")
 
-    async def _restore(self, path: str, authorize: Authorize | None) -> None:
+    async def _restore(self, path: str, authorize: Authorize | None, undone: Mapping[str, str]) -> None:
         """Switch the store to the verified state file at ``path``. See ``restore`` for ``authorize``."""
         seal = self._seal
         # Namespaces may have been created after the snapshot. Their clients must not be routed to the root namespace.
@@ -252,23 +263,28 @@ class ServerSnapshots:
                     )
                 if seal.hooks.on_initialize is not None:
                     await seal.hooks.on_initialize()
+                on_replaced = self._prepare_restore(undone)
                 async with self.store.restoring(path) as switch:
                     await switch()
+                on_replaced()
             return
         async with self.store.restoring(path) as switch, seal.lock:
             if self._is_sealed():
                 raise Sealed
             await authorize()
-            await self._switch_data(switch)
+            await self._switch_data(switch, undone)
 
-    async def _switch_data(self, switch: Callable[[], Awaitable[int]]) -> None:
+    async def _switch_data(self, switch: Callable[[], Awaitable[int]], undone: Mapping[str, str]) -> None:
         """Suspend the server, switch the data and resume. Seal the server if its keys do not match the new data."""
         seal = self._seal
         node_entries = await self._read_node_entries()
+        on_replaced = self._prepare_restore(undone)
         await self._suspend()
         try:
             await switch()
             self._on_data_replaced()
+            on_replaced()
+            seal.root_key.expire_health_check()  # an earlier key of the seal may have wrapped the snapshot's root key
         finally:
             try:
                 await seal.barrier.reload()

@@ -1,4 +1,4 @@
-"""Destinations for automatic snapshots, and the deletion of old ones."""
+"""Destinations for automatic snapshots."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import errno
 import os
 import re
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
@@ -52,10 +52,39 @@ def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
     return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete|\.latest)?\.snap")
 
 
+def time_in_name(name: str) -> float:
+    """Return the time in the result of ``file_name``, or 0 if its digits are not a date."""
+    try:
+        return datetime.fromisoformat(name.rpartition("-")[2].partition(".")[0]).timestamp()
+    except ValueError:
+        return 0.0
+
+
+async def is_mounted(mount_point: str) -> bool:
+    with contextlib.suppress(OSError):
+        return await asyncio.to_thread(is_mount_point, Path(mount_point))
+    return False
+
+
+def _mount_point_of(path: Path) -> Path | None:
+    """Return the mount point of a directory's file system, or None for the root file system. Raises OSError."""
+    path = path.resolve()
+    return next(filter(is_mount_point, (path, *path.parents)), None)
+
+
+def _cluster_id(file: Path) -> str:
+    from ....storage.snapshot_file import read_meta
+
+    with contextlib.suppress(OSError):
+        if is_file(file):  # a named pipe would block
+            return str(read_meta(file).get("cluster_id", ""))
+    return ""
+
+
 @record_class(frozen=True, slots=True)
 class LocalDirectory:
     path: Path
-    max_bytes: int = 0  # total size of the snapshots with the same prefix; 0 for no limit
+    max_bytes: int = 0  # total size of this cluster's snapshots with the same prefix; 0 for no limit
     mount_point: Path | None = None
 
     def url(self, name: str) -> str:
@@ -82,9 +111,9 @@ class LocalDirectory:
         if self.max_bytes and not name.endswith(LATEST_SUFFIX):  # which must never displace a regular snapshot
             prefix, used_bytes = name.rpartition("-")[0], 0
             with contextlib.suppress(PermissionError):  # store the snapshot anyway; pruning reports the error
-                names = [existing.name for existing in list_directory(self.path, f"{prefix}-*.snap")]
-                regular = [name for name in self.of_same_cluster(names, file) if not name.endswith(LATEST_SUFFIX)]
-                used_bytes = sum((self.path / name).stat().st_size for name in regular)
+                files, cluster_id = list_directory(self.path, f"{prefix}-*Z.snap"), _cluster_id(file)
+                files += list_directory(self.path, f"{prefix}-*{INCOMPLETE_SUFFIX}")
+                used_bytes = sum(stored.stat().st_size for stored in files if _cluster_id(stored) == cluster_id)
             if used_bytes + size > self.max_bytes:
                 raise StoreError(
                     f"{self.path}: the new snapshot ({size} bytes) would bring the total size above local_max_space "
@@ -102,23 +131,32 @@ class LocalDirectory:
             with contextlib.suppress(OSError):  # already renamed on success
                 partial.unlink()
 
-    def of_same_cluster(self, names: list[str], snapshot: Path) -> list[str]:
-        """Return those of ``names`` that belong to the cluster that took ``snapshot``. This blocks, and raises OSError.
+    async def cluster_id(self, clock: Clock, name: str) -> str:
+        """Return the ID of the cluster that has taken a snapshot, or "" if the file is missing or unreadable."""
+        return await asyncio.to_thread(_cluster_id, self.path / name)
 
-        A removable disk or a share may also serve other servers. In any other directory, all snapshots count, so that
-        a server that is reset regularly does not fill its disk.
-        """
-        from ....storage.snapshot_file import read_meta
+    async def separate_mount_point(self, data: Path | None) -> str:
+        """Return the mount point of the directory, or "" if the server could not run without that file system."""
 
-        if not self.mount_point:
-            return names
-        if (cluster_id := read_meta(snapshot).get("cluster_id")) is None:
-            raise OSError(errno.EIO, f"{snapshot.name} cannot be read")
-        files = filter(is_file, (self.path / name for name in names))  # a named pipe would block
-        return [file.name for file in files if read_meta(file).get("cluster_id") == cluster_id]
+        def find() -> str:
+            with contextlib.suppress(OSError):
+                if (point := _mount_point_of(self.path)) and point != (data and _mount_point_of(data)):
+                    return str(point)
+            return ""
 
-    async def prunable(self, names: list[str], newest: str) -> list[str]:
-        return await self._run_pruning_step(lambda file: self.of_same_cluster(names, file), self.path / newest)
+        return await asyncio.to_thread(find)
+
+    async def check_same_disk(self, mount_point: str, files: Collection[str]) -> None:
+        """Raise StoreError if the disk of the earlier snapshots is missing, unless the owner has moved them here."""
+        if await is_mounted(mount_point):
+            return
+        with contextlib.suppress(OSError):
+            if not {*files}.isdisjoint(await asyncio.to_thread(os.listdir, self.path)):
+                return
+        raise StoreError(
+            f"no disk is mounted at {mount_point}: plug it in, or mount it. If {self.path} is no longer on that disk, "
+            'write the schedule with local_mount_point=""'
+        )
 
     def check_mounted(self) -> None:
         """Raise StoreError if the directory's disk is missing. Raises OSError."""
@@ -159,25 +197,3 @@ Target: TypeAlias = "LocalDirectory | Bucket"
 """A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
 All raise StoreError.
 """
-
-
-async def prune(destination: Target, clock: Clock, file_prefix: str, retain: int, interval: int, newest: str) -> None:
-    """Delete all but the newest ``retain`` snapshots. ``newest`` is the one just taken. Raises StoreError on failure.
-
-    Files whose names were not produced by ``file_name`` are ignored. A snapshot with a later time than ``newest`` was
-    taken while the clock was ahead, and counts as older than all others. The newest complete snapshot is always kept.
-    A latest snapshot that a restore or a crash has left behind also stays for ``retain`` intervals. Counting alone
-    would not protect it, because a restore makes the schedule due immediately.
-    """
-    names = [*filter(file_name_pattern(file_prefix).fullmatch, await destination.names(clock, f"{file_prefix}-"))]
-    if isinstance(destination, LocalDirectory):
-        names = await destination.prunable(names, newest)
-    names.sort(key=lambda name: (name <= newest, name))
-    snapshots = [name for name in names if not name.endswith(LATEST_SUFFIX)]
-    if len(snapshots) < retain:
-        return
-    complete = [name for name in names if not name.endswith(INCOMPLETE_SUFFIX)]
-    cutoff = file_name(file_prefix, max(clock.time() - retain * interval, 0))
-    for name in names[: names.index(snapshots[-retain])]:
-        if name not in complete[-1:] and not (name.endswith(LATEST_SUFFIX) and cutoff < name < newest):
-            await destination.delete(clock, name)

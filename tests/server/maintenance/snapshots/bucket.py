@@ -23,6 +23,7 @@ class Bucket:
         self.page = 2  # The number of keys per page of a listing.
         self.full = False
         self.denied: set[str] = set()  # The methods that the credentials do not allow.
+        self.readable = True  # Whether the credentials have s3:GetObject.
         self.locked = False  # Whether Object Lock is enabled.
         self.busy = 0  # The number of upcoming requests to throttle.
 
@@ -34,7 +35,7 @@ class Bucket:
         name, _, key = unquote(raw).lstrip("/").partition("/")
         if name != "backups":
             return _error(404, "NoSuchBucket", "The specified bucket does not exist")
-        if request.method in self.denied:
+        if request.method in self.denied or (key and request.method in ("GET", "HEAD") and not self.readable):
             return _error(403, "AccessDenied", "Access Denied")
         if self.busy:
             self.busy -= 1
@@ -57,7 +58,10 @@ class Bucket:
             self.objects.pop(key, None)
             return web.Response(status=204)
         if key:
-            return web.Response(body=self.objects[key])
+            if key not in self.objects:
+                return _error(404, "NoSuchKey", "The specified key does not exist.")
+            status = 206 if "Range" in request.headers else 200
+            return web.Response(status=status, body=self.objects[key][request.http_range])
         query = dict(parse_qsl(request.query_string))
         assert query["list-type"] == "2"
         after = query.get("continuation-token", "")

@@ -1,0 +1,128 @@
+"""Compares a snapshot with the running server, to name what a restore undoes besides the secrets."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import suppress
+from hmac import compare_digest
+
+from ....framework.errors import StoreError
+from ....framework.storage import Physical, ReadView
+from ....framework.toolkit.intact_reads import decrypt_intact
+from ....storage.barrier import Barrier
+from ....storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
+from ....storage.snapshots import Archive, State
+from ....storage.snapshots.archive import SUMS_KEY
+from ...access.leases.lease import LOCKDOWN_TIME_KEY
+from ...mounts.layout import ROOT, stored_namespaces
+from ...mounts.mounts import stored_mounts
+from ...seal.unseal import SealCore
+from .records import CONFIG_PREFIX, Schedule
+
+LOCKDOWN = "lockdown"
+_MACHINE_AUTH_TYPES = ("approle", "kubernetes")
+_MAX_NAMED_MACHINES = 20
+
+
+class _Decrypted:
+    """A view in which an entry that does not decrypt is absent. Damage must not prevent a restore."""
+
+    def __init__(self, physical: Physical, barrier: Barrier) -> None:
+        self._physical, self._barrier = physical, barrier
+
+    async def get(self, key: str) -> bytes | None:
+        entry = await self._physical.get(key)
+        return None if entry is None else decrypt_intact(self._barrier.decrypt, key, entry)
+
+    async def list(self, prefix: str = "", after: str = "", limit: int = 0) -> list[str]:
+        return await self._physical.list(prefix, after, limit)
+
+
+async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
+    """Return, by subject, a sentence for each thing that restoring a verified snapshot undoes."""
+    undone: dict[str, str] = {}
+    state = await asyncio.to_thread(State, archive.state, is_verified=True)
+    try:
+        has_its_keys = decrypt_intact(seal.barrier.decrypt, SUMS_KEY, archive.sealed) == archive.sums
+        barrier = seal.barrier if has_its_keys else await _own_barrier(state, seal)
+        running, saved = _Decrypted(seal.physical, seal.barrier), _Decrypted(state, barrier)
+        # The keys and machines of another cluster do not go back. They are what the owner restores its snapshot for.
+        if is_same_cluster := has_its_keys or archive.meta.get("cluster_id") == seal.hooks.cluster()["cluster_id"]:
+            last, saved_last = [float(await view.get(LOCKDOWN_TIME_KEY) or 0) for view in (running, saved)]
+            # A lockdown adds an encryption key, which tells the order even if the clock was wrong.
+            if last and last != saved_last and (has_its_keys or saved_last < last):
+                undone[LOCKDOWN] = "A lockdown is undone, so the leaked keys and tokens work again. Repeat it."
+            undone |= await _keys(archive, state, seal)
+            undone |= _machines(await _machine_names(saved) - await _machine_names(running))
+        undone |= await _schedules(running, saved, is_same_cluster)
+    except StoreError as error:
+        undone["comparison"] = f"Check the keys, schedules and machines, which could not be compared: {error}."
+    finally:
+        await state.close()
+    return undone
+
+
+async def _own_barrier(state: State, seal: SealCore) -> Barrier:
+    """Open the snapshot's keyring. Without auto-unseal, the server's own decrypts at least the older entries."""
+    if not seal.uses_shamir:
+        with suppress(StoreError):
+            barrier = Barrier(state)
+            await barrier.unseal(await seal.mechanism.unwrap(await state.get(STORED_ROOT) or b""))
+            return barrier
+    return seal.barrier
+
+
+async def _keys(archive: Archive, state: State, seal: SealCore) -> dict[str, str]:
+    config, root = await state.get(SEAL_CONFIG) or b"", await state.get(STORED_ROOT) or b""
+    commands = {}
+    if not await seal.root_key.current_seal_unwraps(config, root):
+        commands["unseal key"] = "operator rekey"
+    elif not seal.uses_shamir and not await _has_same_recovery_key(state, seal):
+        commands["recovery key"] = "operator rekey -target=recovery"
+    if root != await seal.physical.get(STORED_ROOT):
+        commands["root key"] = "write -f sys/rotate/root"
+    if int.from_bytes(archive.sealed[:4]) < seal.barrier.keyring.active:
+        commands["encryption key"] = "operator rotate"
+    return {
+        name: f"The {name} of the snapshot has replaced the server's. For a new one, run `caveau {command}`."
+        for name, command in commands.items()
+    }
+
+
+async def _has_same_recovery_key(state: State, seal: SealCore) -> bool:
+    saved, current = await state.get(RECOVERY_KEY), await seal.physical.get(RECOVERY_KEY)
+    if saved and current and saved != current:  # each new root key wraps it again
+        with suppress(StoreError):
+            return compare_digest(await seal.mechanism.unwrap(saved), await seal.mechanism.unwrap(current))
+    return saved == current
+
+
+async def _schedules(running: ReadView, saved: ReadView, is_same_cluster: bool) -> dict[str, str]:
+    before, after = {*await running.list(CONFIG_PREFIX)}, {*await saved.list(CONFIG_PREFIX)}
+    changes = dict.fromkeys(before - after, "is gone, so its destination gets no more backups")
+    for name in after:
+        current, restored = await running.get(CONFIG_PREFIX + name), await saved.get(CONFIG_PREFIX + name)
+        if name not in before and is_same_cluster:
+            changes[name] = "is back"
+        elif current and not restored:
+            changes[name] = "has the settings of the snapshot"
+        elif current and restored and (settings := Schedule.load(current).differences(Schedule.load(restored))):
+            changes[name] = f"has the snapshot's {', '.join(settings)} again"
+    return {f"schedule {name}": f"The snapshot schedule {name} {changes[name]}." for name in sorted(changes)}
+
+
+async def _machine_names(view: ReadView) -> set[str]:
+    return {
+        f"{name} ({namespace.path}{mount.point})"
+        for namespace in (ROOT, *await stored_namespaces(view))
+        for mount in await stored_mounts(view, namespace.prefix)
+        if mount.table == "auth" and mount.type in _MACHINE_AUTH_TYPES
+        for name in await view.list(f"{namespace.prefix}{mount.storage_prefix}role/")
+    }
+
+
+def _machines(returning: set[str]) -> dict[str, str]:
+    names = ", ".join(sorted(returning)[:_MAX_NAMED_MACHINES])
+    if len(returning) > _MAX_NAMED_MACHINES:
+        names += f" and {len(returning) - _MAX_NAMED_MACHINES} more"
+    return {f"machines {names}": f"These machines can log in again: {names}."} if names else {}

@@ -1,0 +1,240 @@
+"""Decides which files a schedule may delete: only those that its own later snapshots have replaced.
+
+Each schedule has a *ledger* with the names of its files. A name is stored before its snapshot is taken, so a snapshot
+lists itself, and a crash loses no name. The ledger is part of the data. A new server therefore starts with an empty
+one, and outdated data does not list the snapshots that are newer than itself. Unlike the metadata in the files, this
+also works in a bucket whose objects the server may not read.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import field, replace
+
+from ....framework.clock import Clock
+from ....framework.errors import CaveauError, StoreError
+from ....framework.problems import AdvanceNotice
+from ....framework.records import record_class
+from ....framework.storage import ReadView
+from ....framework.stored_record import StoredRecord
+from ....framework.toolkit.intact_reads import get_intact
+from ....storage.repair.location import Location
+from ....storage.store import Store
+from .records import Schedule, Status, ledger_key
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name_pattern, time_in_name
+
+_log = logging.getLogger("caveau.server.snapshots.retention")
+
+_MAX_UNSEEN_NAMES = 1000
+"""How many names a ledger keeps that no listing has confirmed. They may be on another of several alternating disks."""
+
+
+@record_class(frozen=True, slots=True)
+class Ledger(StoredRecord):
+    """What a schedule knows about its destination. Times are in seconds since the epoch."""
+
+    destination: str = ""
+    files: tuple[str, ...] = ()
+    unrecorded_until: float = 0.0
+    """Up to this time, the schedule has stored files without recording them, as release 0.7.0 does."""
+    adopts_until: float = 0.0
+    """The owner has chosen the present data over this cluster's snapshots up to this time, as with a restore."""
+    spared: Mapping[str, float] = field(default_factory=dict)
+    """The newest file of each adoption, with the time of the adoption. It has the last writes that a restore undid."""
+    foreign: tuple[str, ...] = ()
+    """The files of other clusters, and unreadable ones."""
+    newer: tuple[str, ...] = ()
+    """The files of this cluster that may have writes that the data lacks."""
+    reports_foreign: bool = False
+    dismissed_at: float = 0.0
+    mount_point: str = ""
+    """Where the disk of the last snapshot was mounted, unless it also holds the data."""
+
+    def adopt(self, names: Iterable[str], now: float) -> Ledger:
+        if not (added := {*names} - {*self.files}):
+            return self
+        newest = max(added, key=lambda name: (not name.endswith(INCOMPLETE_SUFFIX), name))
+        return replace(self, files=(*self.files, *sorted(added)), spared={**self.spared, newest: now})
+
+    def after_restore(self, before: Ledger | None, now: float) -> Ledger:
+        """Return this ledger of a snapshot, combined with that of the data that the snapshot has replaced."""
+        if before is None or self.destination not in ("", before.destination):
+            return replace(self, adopts_until=now)
+        return replace(before, files=self.files, adopts_until=now).adopt(before.files, now)
+
+    def describe_kept(self) -> str:
+        """Return what the owner has yet to learn about the files that the schedule leaves alone."""
+        newer = [name for name in self.newer if time_in_name(name) > self.dismissed_at]
+        groups = {
+            "snapshots that may have changes that this server lacks": newer,
+            "snapshots of another server, or unreadable ones": self.foreign if self.reports_foreign else (),
+        }
+        directory = self.destination.rpartition("/")[0]
+        return "; ".join(
+            f"{directory} has {kind} ({len(names)}, up to {max(names)})" for kind, names in groups.items() if names
+        )
+
+
+async def read_ledger(view: ReadView, name: str, status: Status, now: float) -> Ledger:
+    """Return the ledger of a stored schedule, including what an earlier release has done since it was written."""
+    raw = await get_intact(view, ledger_key(name))
+    ledger = Ledger.load(raw) if raw else Ledger()
+    if status.keys or not status.started:
+        return ledger
+    last = max(status.started, time_in_name(status.latest) if status.latest else 0.0)
+    return ledger if last <= ledger.unrecorded_until else replace(ledger, unrecorded_until=last, dismissed_at=now)
+
+
+class Retention:
+    """The ledgers of all schedules. Changes take effect immediately, and ``save`` stores them."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self.ledgers: dict[str, Ledger] = {}
+        self._unsaved: set[str] = set()
+
+    def of(self, name: str) -> Ledger:
+        return self.ledgers.get(name) or Ledger()
+
+    def update(self, name: str, ledger: Ledger) -> None:
+        if self.ledgers.get(name, ledger) != ledger:  # a schedule can be deleted during its snapshot
+            self.ledgers[name] = ledger
+            self._unsaved.add(name)
+
+    async def save(self, store: Store, statuses: Mapping[str, bytes]) -> None:
+        """Store the changed ledgers with these entries. Errors are only logged, because the backups must continue."""
+        names, self._unsaved = self._unsaved & self.ledgers.keys(), set()
+        try:
+            if names or statuses:
+                await store.change({**statuses, **{ledger_key(name): self.ledgers[name].dump() for name in names}})
+        except CaveauError as error:
+            self._unsaved |= names
+            _log.error("the status of the snapshot schedules could not be stored: %s", error)
+
+    def problems(self) -> dict[str, str]:
+        return {
+            f"sys/storage/raft/snapshot-auto/kept/{name}": AdvanceNotice(cause)
+            for name, ledger in self.ledgers.items()
+            if (cause := ledger.describe_kept())
+        }
+
+    def dismissed(self, name: str) -> Ledger:
+        """Return a schedule's ledger as it is after the owner has dismissed its problem."""
+        ledger = self.of(name)
+        until = max([self._clock.time(), *map(time_in_name, ledger.newer)])
+        return replace(ledger, reports_foreign=False, dismissed_at=until)
+
+    def forget_mount_point(self, name: str) -> None:
+        self.update(name, replace(self.of(name), mount_point=""))
+
+    def accept_data(self) -> None:
+        """Record that the owner knows of the snapshots that are newer than the data, and keeps the data."""
+        for name, ledger in self.ledgers.items():
+            self.update(name, replace(ledger, adopts_until=self._clock.time()))
+
+    async def claim(self, schedule: Schedule, destination: Target, file: str, cluster_id: str) -> None:
+        """Record a file that is about to be stored. Raises StoreError if it must not be stored there."""
+        ledger = self._use_destination(schedule, destination)
+        if isinstance(destination, LocalDirectory) and ledger.mount_point and not destination.mount_point:
+            await destination.check_same_disk(ledger.mount_point, ledger.files)
+        owner = None
+        with suppress(StoreError):  # only the upload decides whether the destination works
+            owner = await destination.cluster_id(self._clock, file)
+        if owner and owner != cluster_id:
+            raise StoreError(f"{destination.url(file)} belongs to another server: give each its own file_prefix")
+        self._record(schedule, file)
+
+    async def note_stored(self, schedule: Schedule, destination: Target, file: str, data: Location | None) -> None:
+        self._record(schedule, file)  # an incomplete snapshot has another name than the claimed one
+        if isinstance(destination, LocalDirectory):
+            mount_point = await destination.separate_mount_point(data.directory if data else None)
+            self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
+
+    def _use_destination(self, schedule: Schedule, destination: Target) -> Ledger:
+        """Return the ledger, which starts anew in another destination. The owner may have moved the files there."""
+        ledger, url = self.of(schedule.name), destination.url(schedule.file_prefix)
+        if not ledger.destination and ledger.unrecorded_until:  # an upgrade
+            ledger = replace(ledger, destination=url)
+        elif ledger.destination != url:
+            now = self._clock.time()
+            ledger = Ledger(url, ledger.files, 0.0, now, ledger.spared, newer=ledger.newer, reports_foreign=True)
+        self.update(schedule.name, ledger)
+        return ledger
+
+    def _record(self, schedule: Schedule, file: str) -> None:
+        ledger = self.of(schedule.name)
+        files = tuple(dict.fromkeys((*ledger.files, file)))
+        if not schedule.retain and len(files) > _MAX_UNSEEN_NAMES:  # such a schedule never lists its files
+            ledger, files = replace(ledger, unrecorded_until=time_in_name(files[0])), files[1:]
+        self.update(schedule.name, replace(ledger, files=files))
+
+    def forget(self, schedule: Schedule, file: str) -> None:
+        ledger = self.of(schedule.name)
+        self.update(schedule.name, replace(ledger, files=tuple(name for name in ledger.files if name != file)))
+
+    async def delete(self, schedule: Schedule, destination: Target, file: str) -> None:
+        """Delete one of the schedule's files, unless another schedule has stored it too. Raises StoreError."""
+        if file not in self._files_of_others(schedule):
+            await destination.delete(self._clock, file)
+        self.forget(schedule, file)
+
+    def _files_of_others(self, schedule: Schedule) -> set[str]:
+        url = self.of(schedule.name).destination
+        others = (ledger for name, ledger in self.ledgers.items() if name != schedule.name)
+        return {file for ledger in others if ledger.destination == url for file in ledger.files}
+
+    async def survey(self, schedule: Schedule, destination: Target, cluster_id: str, created: float) -> list[str]:
+        """Find out whose the files in the destination are, and return the schedule's own. Raises StoreError.
+
+        ``created`` is when this cluster was initialized.
+        """
+        listing = await destination.names(self._clock, f"{schedule.file_prefix}-")
+        listed = {*filter(file_name_pattern(schedule.file_prefix).fullmatch, listing)}
+        ledger = self.of(schedule.name)
+        unknown = listed - {*ledger.files} - self._files_of_others(schedule)
+        # A local file may have become readable. In a bucket, each look costs a request.
+        settled = {*ledger.newer, *(() if isinstance(destination, LocalDirectory) else ledger.foreign)}
+        owners = {name: await destination.cluster_id(self._clock, name) for name in unknown - settled}
+
+        ledger = self.of(schedule.name)  # the owner may have dismissed a problem meanwhile
+        ours = {name for name, owner in owners.items() if owner == cluster_id}
+        # Without a record and the permission to read, only the time tells our files from those of a predecessor.
+        presumed = {name for name, owner in owners.items() if owner is None and time_in_name(name) >= int(created)}
+        unrecorded = {name for name in ours | presumed if time_in_name(name) <= ledger.unrecorded_until}
+        unseen = [name for name in ledger.files if name not in listed][-_MAX_UNSEEN_NAMES:]
+        ledger = replace(ledger, files=(*unseen, *sorted(listed & {*ledger.files} | unrecorded)))
+        ledger = ledger.adopt((name for name in ours if time_in_name(name) <= ledger.adopts_until), ledger.adopts_until)
+        own = {*ledger.files}
+        newer = (ours | unknown & {*ledger.newer}) - own
+        foreign = unknown - own - newer
+        ledger = replace(
+            ledger,
+            spared={name: time for name, time in ledger.spared.items() if name in own},
+            foreign=tuple(sorted(foreign)),
+            newer=tuple(sorted(newer)),
+            reports_foreign=ledger.reports_foreign and bool(foreign),
+        )
+        self.update(schedule.name, ledger)
+        return [*listed & own]
+
+    async def prune(self, schedule: Schedule, destination: Target, own: Collection[str], newest: str) -> None:
+        """Delete all but ``retain`` of the files in ``own``. ``newest`` is the one just taken. Raises StoreError.
+
+        A snapshot with a later time than ``newest`` was taken while the clock was ahead, and counts as older than all
+        others. The newest complete snapshot is always kept. A spared one, and a latest one that a crash has left
+        behind, stay for ``retain`` intervals. Counting alone would not protect them, because a restore makes the
+        schedule due immediately.
+        """
+        names = sorted(own, key=lambda name: (name <= newest, name))
+        regular = [name for name in names if not name.endswith(LATEST_SUFFIX)]
+        if len(regular) < schedule.retain:
+            return
+        complete = [name for name in names if not name.endswith(INCOMPLETE_SUFFIX)]
+        waiting = {name: time_in_name(name) for name in names if name.endswith(LATEST_SUFFIX) and name < newest}
+        waiting |= self.of(schedule.name).spared
+        cutoff = max(self._clock.time() - schedule.retain * schedule.interval, 0)
+        for name in names[: names.index(regular[-schedule.retain])]:
+            if name not in complete[-1:] and waiting.get(name, 0) <= cutoff:
+                await self.delete(schedule, destination, name)
