@@ -458,8 +458,11 @@ def _daemon_connection(path: Path) -> aiosqlite.Connection:
     A new thread is a daemon if the thread that creates it is one.
     """
     connections: list[aiosqlite.Connection] = []
+    # Flash can destroy the whole block that it is writing. With psow=0, SQLite pads each commit in the WAL, so that the
+    # next one does not share a block with it: https://sqlite.org/psow.html.
+    uri = f"{path.absolute().as_uri()}?psow=0"
     creator = Thread(
-        target=lambda: connections.append(aiosqlite.connect(path, isolation_level=None, cached_statements=24)),
+        target=lambda: connections.append(aiosqlite.connect(uri, uri=True, isolation_level=None, cached_statements=24)),
         daemon=True,
     )
     creator.start()

@@ -34,6 +34,8 @@ class Frame(NamedTuple):
     database_pages: int
     offset: int
     intact: bool
+    is_padding: bool = False
+    """Whether it only repeats the last frame of a commit, to fill the disk's block."""
 
 
 class WalContents(NamedTuple):
@@ -52,7 +54,11 @@ class WalContents(NamedTuple):
     @property
     def dropped_commits(self) -> int:
         """The number of commits that SQLite ignores, because they follow or contain damage."""
-        return sum(1 for frame in self.frames[len(self.accepted().frames) :] if frame.database_pages)
+        return self.commits - self.accepted().commits
+
+    @property
+    def commits(self) -> int:
+        return sum(1 for frame in self.frames if frame.database_pages and not frame.is_padding)
 
 
 def wal_path(database: Path) -> Path:
@@ -118,7 +124,7 @@ def read_wal(database: Path) -> WalContents:
             salt = salts.most_common(1)[0][0] if salts else b""
             file.seek(_WAL_HEADER_BYTES)
         frames: list[Frame] = []
-        committed = 0
+        committed, last_content = 0, b""
         while len(data := file.read(_FRAME_BYTES)) == _FRAME_BYTES:
             page, database_pages, frame_salt, *stored = _FRAME_HEADER.unpack_from(data)
             offset = file.tell() - PAGE_BYTES
@@ -127,7 +133,10 @@ def read_wal(database: Path) -> WalContents:
             else:
                 content = data[_FRAME_HEADER.size :]
                 intact = frame_salt == salt and _checksum(data[:8] + content, previous) == tuple(stored)
-                frames.append(Frame(page, database_pages, offset, intact))
+                follows_commit = bool(frames and frames[-1].database_pages and not frames[-1].is_padding)
+                is_padding = follows_commit and (content == last_content or not (intact and frames[-1].intact))
+                frames.append(Frame(page, database_pages, offset, intact, is_padding))
+                last_content = content
                 committed = len(frames) if database_pages else committed
             previous = stored[0], stored[1]
     return WalContents(frames[:committed], header_is_intact)

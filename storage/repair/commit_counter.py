@@ -84,7 +84,7 @@ def has_foreign_wal(database: Path, wal: WalContents) -> bool:
     A WAL starts again only after all its commits are in the database file, so that file can lack no more commits than
     the WAL has.
     """
-    in_wal = sum(1 for frame in wal.accepted().frames if frame.database_pages)
+    in_wal = wal.accepted().commits
     if not (in_wal and (own := read_counter(database, with_wal=False)) and (last := read_counter(database))):
         return False
     is_other_store = (own[0] ^ last[0]).bit_count() > 1  # not merely a flipped bit

@@ -336,6 +336,6 @@ def test_a_failed_unseal_names_the_repair(history, caplog):
 def test_a_torn_commit_that_was_never_acknowledged_is_not_damage(history, files):
     location = files("sqlite", crashed=True)
     wal = Path(f"{location.path}-wal")
-    overwrite(wal, read_wal(location.path).frames[-1].offset + 2048, b"\xff" * 512)
+    overwrite(wal, read_wal(location.path).frames[-2].offset + 2048, b"\xff" * 512)
     location.side_file("lock").write_bytes(b"")
     assert not history.repair(location).has_damage
