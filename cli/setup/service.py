@@ -29,11 +29,12 @@ Description=Caveau secrets server
 
 [Service]
 Type=notify
-ExecStart={command}
+ExecStart=/bin/sh -c '"$$0" -P -m caveau version >/dev/null && exec "$$0" "$$@"; \\
+  echo "Caveau cannot run. Install it again with the current Python, and then repeat caveau setup."; exit 78' {command}
+SyslogIdentifier=caveau
 ExecReload=/bin/kill -HUP $MAINPID
-ExecStopPost=-/bin/sh -c '[ "$$SERVICE_RESULT" != exit-code ] || "$$0" -P -m caveau version >/dev/null 2>&1 || \\
-  echo "Caveau cannot run. Install it again with the current Python, and then repeat caveau setup."' "{python}"
 Restart=on-failure
+RestartPreventExitStatus=78
 RestartSec=5
 TimeoutStopSec=30
 LimitCORE=0
@@ -107,7 +108,7 @@ class SystemdService:
                     write_private(file, text.encode(), 0o644)
         else:
             command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
-            text = _USER_UNIT.format(command=command, python=_escape_unit_word(sys.executable))
+            text = _USER_UNIT.format(command=command)
             write_private(self._unit, text.encode(), 0o644)
             if not exists(self._linger_file):  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root

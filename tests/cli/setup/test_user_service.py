@@ -80,6 +80,8 @@ def test_the_journal_explains_a_missing_python(machine):
     machine.run("mv", sys.executable, f"{sys.executable}.away")  # only on that machine
     machine.ann("systemctl --user restart caveau || true")
     until(lambda: ": Caveau cannot run. Install it again" in machine.run("journalctl"))
+    until(lambda: machine.ann("systemctl --user is-failed caveau || true") == "failed\n")
+    assert machine.ann("systemctl --user show --property=NRestarts --value caveau") == "0\n"
     machine.run("mv", f"{sys.executable}.away", sys.executable)
     machine.ann("systemctl --user reset-failed; systemctl --user restart caveau")
 
