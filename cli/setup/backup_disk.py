@@ -78,6 +78,7 @@ class BackupDisk(NamedTuple):
             "keep_latest": True,
         }
         if current := (client.read(_CONFIG_PATH) or {}).get("data"):
+            settings["keep_latest"] = current.get("keep_latest", True)
             # Unchanged settings would take no snapshot, but an empty request does.
             client.write(_CONFIG_PATH, {name: value for name, value in settings.items() if current.get(name) != value})
         else:

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from ... import __version__
 from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_file, list_directory
+from ...storage import unfinished_restore
 from .. import terminal
 from ..client import APIError, ClientError
 from ..command import Command
@@ -25,6 +26,7 @@ from . import (
     daily_snapshot,
     damaged_data,
     installation,
+    latest_snapshots,
     lockdown,
     notifications,
     own_ca,
@@ -43,6 +45,8 @@ from .site import Site, is_port_in_use
 from .snapshot import SavedAddress, build_data, find_storage
 from .snapshot import inspect as inspect_snapshot
 from .undo import undo
+
+_RAW_KEY_BYTES = 32  # typed text of this length is half of a key
 
 
 def setup(run: Invocation) -> int:
@@ -90,7 +94,7 @@ def _setup(run: Invocation, site: Site) -> int:
     plan.check_preconditions(site)
     snapshot = Path(run.flags.get_string("restore")) if run.flags.get_string("restore") else None
     complete = configuration.is_complete(site)
-    has_data = exists(site.data) and any(site.data.iterdir())
+    has_data = unfinished_restore.has_data(site.data)
     if not snapshot:
         _check_no_data_is_missing(site, complete=complete, has_data=has_data)
     replaces_data = complete and snapshot is not None and has_data
@@ -193,6 +197,8 @@ def _restore(
 
 def _check_no_data_is_missing(site: Site, *, complete: bool, has_data: bool) -> None:
     """Raise CommandError if the setup would initialize an empty server in place of an earlier one."""
+    if unfinished_restore.is_unfinished(site.data):
+        raise CommandError(f"A restore into {site.data} was interrupted: repeat it with -restore=FILE", 1)
     if not has_data and (complete or list_directory(site.snapshots, "*.snap")):
         advice = "" if complete else f". To set up an empty server instead, move {site.snapshots} away"
         raise CommandError(f"The server's data is missing from {site.data}: move it back, or restore a snapshot with "
@@ -274,6 +280,7 @@ def _start(
     print("\nStarting the server ...", file=sys.stderr)
     started, logs_in = time.time(), exists(site.password_file)
     is_new_machine = not exists(site.ca_file)  # this may also finish an interrupted restore
+    can_restart = plan.can_restart(site, runner)
     with private_server(site) as private:
         service = runner
         if (logs_in or change or disk) and isinstance(runner, ChildProcessService):  # this saves two starts
@@ -309,6 +316,13 @@ def _start(
                 _remove_forbidden_names(site, local_server, service)
             if site.system:
                 write_private(report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode(), 0o644)
+            if not (logs_in and is_new_machine) and (lacking := latest_snapshots.find_lacking(site)):
+                if can_restart:
+                    with private.replacing(service), recovery.root_access(site, private):
+                        latest_snapshots.turn_on(site, private.admin.client, lacking)
+                    local_server.wait_until_ready(service)
+                else:
+                    print(latest_snapshots.advice(lacking))
             if disk:  # last, so that a faulty disk leaves a finished server
                 with private.replacing(service):
                     _back_up(site, private, disk)
@@ -366,12 +380,14 @@ def _remove_forbidden_names(site: Site, local_server: LocalServer, runner: Servi
 
 def _ask_unseal_key(run: Invocation, site: Site) -> str:
     """Read the unseal key from a prompt or standard input. Raises CommandError if it is malformed."""
+    from ...storage.seals.static import decode_key
+
     if sys.stdin.isatty():
         key = run.prompt("Unseal key of the server (will be hidden): ", lambda reason: reason)
     else:
         key = sys.stdin.readline()
     key = key.strip()
-    if len(key) != 64 or not all(char in "0123456789abcdefABCDEF" for char in key):
+    if len(key) <= _RAW_KEY_BYTES or decode_key(key.encode(errors="replace")) is None:
         raise CommandError(
             f"{site.unseal_key} is missing: enter the unseal key (64 hexadecimal digits)",
             1,

@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..client import ClientError
+from ..client import Client, ClientError
 from .site import Site
 
 if TYPE_CHECKING:
@@ -17,21 +17,33 @@ if TYPE_CHECKING:
     from .service import Service
 
 _NAME = "daily"  # in caveau.hcl
-_PATH = f"sys/storage/raft/snapshot-auto/config/{_NAME}"
+_SCHEDULES = "sys/storage/raft/snapshot-auto"
+_PATH = f"{_SCHEDULES}/config/{_NAME}"
 _TIMEOUT_SECONDS = 120.0
 _POLL_SECONDS = 0.1
 
 
-async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes | None], bool]:
+async def adapt_schedules(site: Site, view: ReadView, now: float) -> tuple[dict[str, bytes | None], bool]:
     """Return the changes that fit a snapshot's schedules to this machine, and whether one then uses its directory.
 
     All schedules lose their status, which describes the old machine, and are therefore due. The daily one follows the
     setup's directory, which depends on the user, unless the owner has chosen another.
     """
-    from ...server.maintenance.snapshots.schedule import CONFIG_PREFIX, STATUS_PREFIX, Schedule
+    from ...server.maintenance.snapshots.records import (
+        CONFIG_PREFIX,
+        STATUS_PREFIX,
+        UNKNOWN_KEYS,
+        Schedule,
+        Status,
+        ledger_key,
+    )  # fmt: skip
+    from ...server.maintenance.snapshots.retention import Ledger, read_ledger
 
-    names = await view.list(CONFIG_PREFIX)
-    changes: dict[str, bytes | None] = {STATUS_PREFIX + name: None for name in names}
+    changes: dict[str, bytes | None] = {}
+    for name in await view.list(CONFIG_PREFIX):
+        ledger = await read_ledger(view, name, Status.load(await view.get(STATUS_PREFIX + name) or b"{}"), now)
+        changes[ledger_key(name)] = ledger.after_restore(None, now).dump()
+        changes[STATUS_PREFIX + name] = Status(keys=UNKNOWN_KEYS).dump()
     if not (raw := await view.get(CONFIG_PREFIX + _NAME)):
         return changes, False
     schedule = Schedule.load(raw)
@@ -39,6 +51,7 @@ async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes |
     if options["storage_type"] != "local" or Path(options["path_prefix"]).parts[-2:] != site.snapshots.parts[-2:]:
         return changes, False
     changes[CONFIG_PREFIX + _NAME] = replace(schedule, options={**options, "path_prefix": str(site.snapshots)}).dump()
+    changes[ledger_key(_NAME)] = replace(Ledger.load(changes[ledger_key(_NAME)] or b""), mount_point="").dump()
     return changes, True
 
 
@@ -64,3 +77,18 @@ def repeat(site: Site, admin: AdminClient, runner: Service) -> None:
             since = time.time()
             admin.client.write(_PATH, {})
             wait(site, runner, since)
+
+
+def wait_for_current_keys(client: Client) -> list[str]:
+    """Wait until each schedule has stored the current keys or has failed, and return those that lack them.
+
+    Raises ClientError.
+    """
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
+    names = ((client.list(f"{_SCHEDULES}/config") or {}).get("data") or {}).get("keys", [])
+    while True:
+        statuses = {name: client.request_data("GET", f"{_SCHEDULES}/status/{name}") for name in names}
+        names = [name for name, status in statuses.items() if status.get("lacks_current_keys")]
+        if all(statuses[name]["last_snapshot_error"] for name in names) or time.monotonic() > deadline:
+            return names
+        time.sleep(_POLL_SECONDS)

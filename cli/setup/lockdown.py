@@ -1,8 +1,8 @@
 """``caveau setup -lockdown``: replaces the unseal key and the administrator's login, and then runs a lockdown.
 
-A restore on a new machine expects the key ID of caveau.hcl, and a seal cannot have two keys with one ID. The new key
-therefore has a temporary ID until the old one is gone. The environment overrides the seal for that time, so the
-configuration does not change. The file ``_new_key`` exists until the end, and makes the next setup resume.
+The configuration keeps its key ID, and a seal cannot have two keys with one ID. The new key therefore has a temporary
+ID until the old one is gone, and the environment overrides the seal for that time. The file ``_new_key`` exists until
+the end, and makes the next setup resume.
 """
 
 from __future__ import annotations
@@ -153,10 +153,8 @@ def _replace_credentials(run: Invocation, site: Site, server: PrivateServer) -> 
     tasks = operator_lockdown.complete(admin.client, started, started["keys_base64"])
     admin.replace_token(started["root_token"])
     admin.check_login(password)  # an attacker could still change it until the tokens were revoked
-    earlier = set(site.snapshots.glob("*.snap"))
-    daily_snapshot.repeat(site, admin, server)
-    if set(site.snapshots.glob("*.snap")) <= earlier:
-        return f"{tasks}\n\nThere is no snapshot with the new keys in {site.snapshots} yet. Check the Snapshots page."
+    if names := ", ".join(daily_snapshot.wait_for_current_keys(admin.client)):
+        return f"{tasks}\n\nThese schedules have no snapshot with the new keys yet: {names}. Check the Snapshots page."
     return tasks
 
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from ... import __version__
 from ...framework.host.paths import exists
+from ...storage.unfinished_restore import has_data
 from ..client import ClientError
 from ..errors import CommandError
 from . import configuration, installation
@@ -29,7 +30,7 @@ def check_preconditions(site: Site) -> None:
             "manually, or move the file elsewhere",
             1,
         )
-    if exists(site.data) and any(site.data.iterdir()):
+    if has_data(site.data):
         raise CommandError(
             f"{site.data} contains server data, but its configuration {site.config_file} is missing: "
             "restore the configuration and its key, or move the data elsewhere",
@@ -65,9 +66,13 @@ def _describe_listener(port: int) -> str:
     return "another process"
 
 
+def can_restart(site: Site, runner: Service) -> bool:
+    return not (isinstance(runner, ChildProcessService) and is_port_in_use(site.port))
+
+
 def check_can_restart(site: Site, runner: Service) -> None:
     """Raise CommandError if the server was started manually, so that the setup cannot restart it."""
-    if isinstance(runner, ChildProcessService) and is_port_in_use(site.port):
+    if not can_restart(site, runner):
         raise CommandError("The server is running without systemd: stop it, and run this command again", 1)
 
 

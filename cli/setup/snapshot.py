@@ -9,8 +9,8 @@ import os
 import pwd
 import shutil
 import time
-from collections.abc import Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 
 from ...framework.errors import CaveauError
 from ...framework.host.files import replace_durably
-from ...framework.host.paths import exists, list_directory
+from ...framework.host.paths import exists
+from ...storage import unfinished_restore
 from ..errors import CommandError
 from . import configuration, daily_snapshot
 from .endpoint import Endpoint
@@ -69,18 +70,25 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     return address
 
 
-async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
-    """Return the AppRoles of the root namespace that have an entity. Raises CaveauError and OSError."""
-    from ...framework.toolkit.folder import Folder
+@asynccontextmanager
+async def decrypted(site: Site, snapshot: Path) -> AsyncIterator[ReadView]:
+    """Open a snapshot with the server's seal. Raises CaveauError and OSError."""
     from ...framework.toolkit.intact_reads import IntactView
-    from ...server.identity.records import Entity
     from ...server.maintenance.snapshots.reader import open_snapshot
-    from ...server.mounts.layout import ROOT
     from ...storage.store import Store
 
     async with open_snapshot(snapshot) as reader:
         await reader.unseal(await asyncio.to_thread(make_seal, site, ""), ())
-        view = IntactView(Store(reader.state, reader.barrier))
+        yield IntactView(Store(reader.state, reader.barrier))
+
+
+async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
+    """Return the AppRoles of the root namespace that have an entity. Raises CaveauError and OSError."""
+    from ...framework.toolkit.folder import Folder
+    from ...server.identity.records import Entity
+    from ...server.mounts.layout import ROOT
+
+    async with decrypted(site, snapshot) as view:
         return [
             alias.metadata.get("role_name") or entity.name.removeprefix("machine-")
             async for _, entity in Folder(f"{ROOT.prefix}identity/entity/", Entity).items(view)
@@ -134,11 +142,12 @@ class NewData(NamedTuple):
             replace_durably(self.path, self.destination)
         except OSError as error:
             # A mount point cannot be replaced, and neither can a directory whose parent is not writable.
-            if error.errno not in (errno.EBUSY, errno.EXDEV, errno.EACCES):
+            if error.errno not in (errno.EBUSY, errno.EXDEV, errno.EACCES, errno.ENOTEMPTY):
                 raise
-            shutil.copytree(self.path, self.destination, dirs_exist_ok=True)
-            _give_to_service(site, self.destination)
-            os.sync()
+            if unfinished_restore.has_data(self.destination):
+                raise
+            with unfinished_restore.copying(self.path, self.destination):
+                _give_to_service(site, self.destination)
 
 
 def find_storage(site: Site) -> StorageConfig:
@@ -148,7 +157,7 @@ def find_storage(site: Site) -> StorageConfig:
     default = StorageConfig(type="raft", options={"path": str(site.data)})  # as in caveau.hcl
     storage = load_config(site).storage if exists(site.config_file) else default
     data = Path(storage.options.get("path", "")) if storage and storage.type == "raft" else None
-    if storage is None or data is None or (data != site.data and list_directory(data, "*")):
+    if storage is None or data is None or (data != site.data and unfinished_restore.has_data(data)):
         raise CommandError(
             f"The storage in {site.config_file} was changed by hand. Start the server, and restore with: caveau "
             "operator raft snapshot restore -force FILE",
@@ -164,7 +173,7 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
     Raises CommandError and OSError.
     """
     destination = Path(storage.options["path"])
-    if not list_directory(destination, "*"):  # an empty directory may be a link to another disk
+    if not unfinished_restore.has_data(destination):  # an empty directory may be a link to another disk
         destination = destination.resolve()
     work = destination.with_name(f"{destination.name}.restoring")
     if exists(destination) and not os.access(destination.parent, os.W_OK):
@@ -211,7 +220,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     try:
         await reader.unseal(seal, ())
         view = IntactView(Store(reader.state, reader.barrier))
-        changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view)
+        changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view, time.time())
         changes[NO_NAMESPACES] = None  # as in ``ServerSnapshots``
         encrypted = {key: value and reader.barrier.encrypt(key, value) for key, value in changes.items()}
     finally:

@@ -14,6 +14,7 @@ from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal
 from ...storage.seals.settings import with_stripped_variant
+from ...storage.unfinished_restore import is_unfinished
 from ..config import AuditConfig, ConfigError, SealConfig, ServerConfig, StorageConfig
 from ..mounts import plugins
 
@@ -35,6 +36,8 @@ def make_store(store: StorageConfig | None, *, waits: bool = True) -> Physical:
     with _as_config_error(store.origin):
         directory = Path(options.get("path", ""))
         try:
+            if store.type == "raft" and is_unfinished(directory):
+                raise InvalidRequest(f"a restore into {directory} was interrupted: repeat `caveau setup -restore`")
             has_vault_data = (
                 store.type in _VAULT_DATA_FILES
                 and exists(directory / _VAULT_DATA_FILES[store.type])

@@ -51,7 +51,7 @@ def test_an_upgrade_keeps_the_schedules(machine):
     paths = f"{AUTO}/config/daily", f"{AUTO}/config/disk"
     before = [machine.read(path) for path in paths]
     assert "the server restarts" in machine.run(CAVEAU, "setup", "-yes")
-    assert [machine.read(path) for path in paths] == before
+    assert [machine.read(path) for path in paths] == [before[0] | {"keep_latest": True}, before[1]]
     assert machine.take_snapshot() == ""
 
 
