@@ -73,18 +73,18 @@ class StaticSeal:
 
         The key need not have its original ID, because an owner who restores a snapshot has often saved only the key.
         """
-        for plaintext in self._decryptions(wrapped).values():
+        name, end = self._parse_key_name(wrapped)
+        for plaintext in self._decryptions(wrapped, end).values():
             return plaintext
-        name = self._parse_key_name(wrapped)[0]
         self._key(name)  # raises a more helpful error for an unknown ID
         raise WrongSealKey(
             f"the configured key {name!r} is not the key that sealed the store, or the store is damaged"
             f"{_KEY_FILE_ADVICE}"
         )
 
-    def _decryptions(self, wrapped: bytes) -> dict[str, bytes]:
-        """Return the plaintext by the ID of each key that decrypts it."""
-        end, plaintexts = self._parse_key_name(wrapped)[1], {}
+    def _decryptions(self, wrapped: bytes, end: int) -> dict[str, bytes]:
+        """Return the plaintext by the ID of each key that decrypts it. The key's name ends at ``end``."""
+        plaintexts = {}
         nonce, ciphertext = wrapped[end : end + _NONCE_SIZE], wrapped[end + _NONCE_SIZE :]
         for name, key in self._keys.items():
             with suppress(InvalidTag, ValueError):
@@ -104,8 +104,9 @@ class StaticSeal:
             ) from None
 
     async def is_current(self, wrapped: bytes) -> bool:
-        fitting = self._decryptions(wrapped)  # damage is left to the scrub
-        return self._parse_key_name(wrapped)[0] == self._current and (self._current in fitting or not fitting)
+        name, end = self._parse_key_name(wrapped)
+        fitting = self._decryptions(wrapped, end)  # damage is left to the scrub
+        return name == self._current and (self._current in fitting or not fitting)
 
     async def close(self) -> None:
         self._keys = {}

@@ -10,8 +10,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Collection, Iterable, Mapping
-from contextlib import suppress
 from dataclasses import field, replace
+from typing import NamedTuple
 
 from ....framework.clock import Clock
 from ....framework.errors import CaveauError, StoreError
@@ -77,21 +77,31 @@ class Ledger(StoredRecord):
         )
 
 
+class Carryover(NamedTuple):
+    """What the server knew before a restore. The destinations do not go back in time with the data."""
+
+    cluster_id: str
+    ledgers: Mapping[str, Ledger]
+    keys: Mapping[str, str]
+    time: float
+
+
 async def read_ledger(view: ReadView, name: str, status: Status, now: float) -> Ledger:
     """Return the ledger of a stored schedule, including what an earlier release has done since it was written."""
     raw = await get_intact(view, ledger_key(name))
     ledger = Ledger.load(raw) if raw else Ledger()
-    if status.keys or not status.started:
+    if status.keys or not status.url:
         return ledger
     last = max(status.started, time_in_name(status.latest) if status.latest else 0.0)
-    return ledger if last <= ledger.unrecorded_until else replace(ledger, unrecorded_until=last, dismissed_at=now)
+    destination = status.url.rpartition("-")[0]
+    return replace(ledger, destination=destination, unrecorded_until=last, dismissed_at=now, mount_point="")
 
 
 class Retention:
     """The ledgers of all schedules. Changes take effect immediately, and ``save`` stores them."""
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self, clock: Clock, data: Location | None) -> None:
+        self._clock, self._data = clock, data
         self.ledgers: dict[str, Ledger] = {}
         self._unsaved: set[str] = set()
 
@@ -139,31 +149,26 @@ class Retention:
         ledger = self._use_destination(schedule, destination)
         if isinstance(destination, LocalDirectory) and ledger.mount_point and not destination.mount_point:
             await destination.check_same_disk(ledger.mount_point, ledger.files)
-        owner = None
-        with suppress(StoreError):  # only the upload decides whether the destination works
-            owner = await destination.cluster_id(self._clock, file)
-        if owner and owner != cluster_id:
+        if await destination.cluster_id(self._clock, file) not in (None, "", cluster_id):
             raise StoreError(f"{destination.url(file)} belongs to another server: give each its own file_prefix")
-        self._record(schedule, file)
+        await self.note_mount_point(schedule, destination)
+        self.record(schedule, file)
 
-    async def note_stored(self, schedule: Schedule, destination: Target, file: str, data: Location | None) -> None:
-        self._record(schedule, file)  # an incomplete snapshot has another name than the claimed one
+    async def note_mount_point(self, schedule: Schedule, destination: Target) -> None:
         if isinstance(destination, LocalDirectory):
-            mount_point = await destination.separate_mount_point(data.directory if data else None)
+            mount_point = await destination.separate_mount_point(self._data.directory if self._data else None)
             self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
 
     def _use_destination(self, schedule: Schedule, destination: Target) -> Ledger:
         """Return the ledger, which starts anew in another destination. The owner may have moved the files there."""
         ledger, url = self.of(schedule.name), destination.url(schedule.file_prefix)
-        if not ledger.destination and ledger.unrecorded_until:  # an upgrade
-            ledger = replace(ledger, destination=url)
-        elif ledger.destination != url:
+        if ledger.destination != url:
             now = self._clock.time()
             ledger = Ledger(url, ledger.files, 0.0, now, ledger.spared, newer=ledger.newer, reports_foreign=True)
         self.update(schedule.name, ledger)
         return ledger
 
-    def _record(self, schedule: Schedule, file: str) -> None:
+    def record(self, schedule: Schedule, file: str) -> None:
         ledger = self.of(schedule.name)
         files = tuple(dict.fromkeys((*ledger.files, file)))
         if not schedule.retain and len(files) > _MAX_UNSEEN_NAMES:  # such a schedule never lists its files
@@ -185,7 +190,9 @@ class Retention:
         others = (ledger for name, ledger in self.ledgers.items() if name != schedule.name)
         return {file for ledger in others if ledger.destination == url for file in ledger.files}
 
-    async def survey(self, schedule: Schedule, destination: Target, cluster_id: str, created: float) -> list[str]:
+    async def survey(
+        self, schedule: Schedule, destination: Target, cluster_id: str, created: float, *, at_start: bool
+    ) -> list[str]:
         """Find out whose the files in the destination are, and return the schedule's own. Raises StoreError.
 
         ``created`` is when this cluster was initialized.
@@ -208,6 +215,8 @@ class Retention:
         ledger = ledger.adopt((name for name in ours if time_in_name(name) <= ledger.adopts_until), ledger.adopts_until)
         own = {*ledger.files}
         newer = (ours | unknown & {*ledger.newer}) - own
+        if at_start and all(time_in_name(name) < created for name in ledger.foreign):  # no other server writes here
+            newer |= {name for name in presumed - own if time_in_name(name) > ledger.adopts_until}
         foreign = unknown - own - newer
         ledger = replace(
             ledger,

@@ -44,14 +44,14 @@ _NO_CREDENTIALS = "aws_access_key_id and aws_secret_access_key are required, her
 
 
 class _AccessDenied(StoreError):
-    """The credentials do not permit the operation."""
+    """The credentials or the service do not permit the operation."""
 
 
 class _Missing(StoreError):
     """There is no such object or bucket, or the object is empty."""
 
 
-_ERROR_CLASSES = {403: _AccessDenied, 404: _Missing, 416: _Missing}
+_ERROR_CLASSES = {404: _Missing, 416: _Missing, **dict.fromkeys((401, 403, 405, 501), _AccessDenied)}
 
 
 @record_class(frozen=True, slots=True)

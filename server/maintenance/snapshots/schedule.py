@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from math import inf
 from time import perf_counter
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING
 
 from ....framework.backoff import Backoff
 from ....framework.concurrency import tasks
@@ -38,7 +38,7 @@ from .records import STATUS_PREFIX as STATUS_PREFIX
 from .records import UNKNOWN_KEYS, Status
 from .records import Schedule as Schedule
 from .restore_report import RestoreReport
-from .retention import Ledger, Retention, read_ledger
+from .retention import Carryover, Ledger, Retention, read_ledger
 from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted
 
 if TYPE_CHECKING:
@@ -53,15 +53,6 @@ _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is sho
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
 _MOUNT_GRACE_SECONDS = 90.0  # at boot, the server can be ready before a disk is mounted
-
-
-class Carryover(NamedTuple):
-    """What the server knew before a restore. The destinations do not go back in time with the data."""
-
-    cluster_id: str
-    ledgers: Mapping[str, Ledger]
-    keys: Mapping[str, str]
-    time: float
 
 
 class Schedules:
@@ -81,8 +72,9 @@ class Schedules:
         """What each schedule's last snapshot has. After an unseal this is unknown, which counts as a change."""
         self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
         self._loaded_at = 0.0  # on the monotonic clock
-        self.retention, self.restore_report = Retention(self._clock), RestoreReport()
+        self.retention, self.restore_report = Retention(self._clock, location_of(seal.physical)), RestoreReport()
         self._carryover: Carryover | None = None
+        self._unexamined: list[Schedule] = []
         seal.problems.derive("snapshots_kept", self.retention.problems, log=True)
         seal.problems.derive("restore", self.restore_report.problems, log=True)
         seal.problems.subscribe(self._on_problem)
@@ -108,7 +100,7 @@ class Schedules:
                     self.statuses[name] = replace(self.statuses[name], due=due)
             else:
                 self._health.report("backup", name, "the schedule is damaged: run `caveau operator verify -repair`")
-        self._carryover = None
+        self._carryover, self._unexamined = None, [*self.all.values()]
 
     async def _load_ledger(self, store: Store, name: str, status: Status) -> Status:
         """Load a schedule's ledger, and return its status as it is after an upgrade or a restore."""
@@ -255,6 +247,8 @@ class Schedules:
 
     async def take_due_snapshots(self) -> None:
         for name, schedule in list(self.all.items()):
+            if schedule in self._unexamined and not self._is_pruning_paused:
+                await self._examine(schedule)
             needs_new_keys = await self._needs_new_keys(schedule)
             if self.all.get(name) is not schedule:  # changed or deleted while another snapshot was taken
                 continue
@@ -271,6 +265,30 @@ class Schedules:
                 self._report(name, status)
                 await self._save_status(name, status)
         await self._save_ledgers()
+
+    async def _examine(self, schedule: Schedule) -> None:
+        """Look at the destination once after a start, because outdated data has a wrong idea of what is there."""
+        if (mount_point := self._mount_point(schedule)) and not await is_mounted(mount_point):
+            return
+        self._unexamined.remove(schedule)
+        with contextlib.suppress(Exception):  # the next snapshot reports it, and the other schedules must run
+            destination, status = schedule.target(), self.statuses[schedule.name]
+            if self.retention.of(schedule.name).destination != destination.url(schedule.file_prefix):
+                return
+            await self.retention.note_mount_point(schedule, destination)
+            last = status.latest or status.url.rpartition("/")[2]
+            is_gone = schedule.retain and last not in await self._survey(schedule, destination, at_start=True)
+            if is_gone and self.statuses[schedule.name] is status and not status.is_due(self._clock.time()):
+                self.statuses[schedule.name] = replace(status, keys=UNKNOWN_KEYS)
+
+    async def _survey(self, schedule: Schedule, destination: Target, *, at_start: bool = False) -> list[str]:
+        created = self._seal.barrier.keyring.terms[1].installed
+        return await self.retention.survey(schedule, destination, self._cluster_id, created, at_start=at_start)
+
+    @property
+    def _is_pruning_paused(self) -> bool:
+        """After lost writes, an earlier snapshot may be the only copy of them."""
+        return self._clock.is_in_doubt or any(map(self._health.problems.of_kind, _ROLLBACK_PROBLEMS))
 
     async def _save_status(self, name: str, status: Status) -> None:
         assert self._store is not None
@@ -355,7 +373,7 @@ class Schedules:
             await self.retention.claim(schedule, destination, name, self._cluster_id)
             await self._save_ledgers()
             with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
-                stored, incomplete = await self._save_to_target(destination, name)
+                stored, incomplete = await self._save_despite_rekeys(destination, name)
         except Exception:
             # An upload can arrive although it has failed, but a long outage must not fill the ledger.
             status = self.statuses.get(schedule.name, Status())
@@ -368,8 +386,18 @@ class Schedules:
         if not incomplete:
             self._saved_versions[schedule.name] = version
         _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(stored))
-        await self.retention.note_stored(schedule, destination, stored, location_of(store))
+        self.retention.record(schedule, stored)  # an incomplete snapshot has another name than the claimed one
         return stored, incomplete
+
+    async def _save_despite_rekeys(self, destination: Target, name: str) -> tuple[str, str]:
+        """Repeat a snapshot that could not be verified, because the root key was replaced while it was taken."""
+        while True:
+            root_key = self._seal.barrier.keyring.root_key
+            try:
+                return await self._save_to_target(destination, name)
+            except CaveauError:
+                if root_key == self._seal.barrier.keyring.root_key:
+                    raise
 
     async def _take_snapshot(self, schedule: Schedule) -> Status:
         """Take a snapshot and return the schedule's new status, which records any failure."""
@@ -400,15 +428,12 @@ class Schedules:
     async def _prune(self, schedule: Schedule, destination: Target, newest: str, replaced_latest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
         try:
-            # After lost writes, an earlier snapshot may be the only copy of them.
-            if self._clock.is_in_doubt or any(map(self._health.problems.of_kind, _ROLLBACK_PROBLEMS)):
+            if self._is_pruning_paused:
                 return ""
             if replaced_latest:
                 await self.retention.delete(schedule, destination, replaced_latest)
             if schedule.retain:
-                created = self._seal.barrier.keyring.terms[1].installed
-                own = await self.retention.survey(schedule, destination, self._cluster_id, created)
-                await self.retention.prune(schedule, destination, own, newest)
+                await self.retention.prune(schedule, destination, await self._survey(schedule, destination), newest)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
                          exc_info=not isinstance(error, CaveauError))  # fmt: skip

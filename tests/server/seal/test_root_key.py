@@ -269,3 +269,17 @@ async def test_an_outdated_node_retries_with_backoff(monkeypatch):
     await node.core.seal_for_stale_root_key()
     await node.core._auto_unseal_task
     assert (pauses, node.core.sealed) == (pytest.approx([0.8, 1.6], rel=0.26), False)
+
+
+@pytest.mark.parametrize("shares", [0, 1])
+async def test_the_keys_are_wrapped_again_after_the_seal_has_retired_their_version(shares):
+    node = Node(InmemStore(), kms := Kms("a"))
+    keys = await initialize(node.core, recovery_shares=shares, recovery_threshold=shares)
+    await node.core.maintain()
+    kms.__init__("b")
+    node.core.root_key.expire_health_check()
+    await node.core.maintain()
+    restarted = Node(node.store, Kms("b"))
+    assert await restarted.core.auto_unseal()
+    for share in keys.get("recovery_keys") or ():
+        await restarted.core.authorize(bytes.fromhex(share), "denied")

@@ -99,7 +99,7 @@ async def test_the_environment_also_overrides_the_previous_key(monkeypatch):
     after = seal(OTHER, "2027", previous_key_id="wrong", previous_key=OTHER.hex())
     assert await after.unwrap(wrapped) == ROOT
     with pytest.raises(WrongSealKey, match=r"the seal is configured with '2027' and '2026'$"):
-        await after.unwrap(await seal(name="2025").wrap(ROOT))
+        await after.unwrap(await seal(bytes(32), "2025").wrap(ROOT))
 
 
 def test_an_unknown_setting_is_reported(caplog):
@@ -142,3 +142,9 @@ async def test_a_closed_seal_has_no_keys():
     await closed.close()
     with pytest.raises(WrongSealKey):
         await closed.unwrap(wrapped)
+
+
+async def test_the_right_key_unwraps_under_another_id_and_is_then_rewrapped():
+    wrapped = await seal().wrap(ROOT)
+    for renamed in (seal(name="1"), seal(OTHER, previous_key_id="1", previous_key=KEY.hex())):
+        assert (await renamed.unwrap(wrapped), await renamed.is_current(wrapped)) == (ROOT, False)

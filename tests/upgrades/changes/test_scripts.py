@@ -51,7 +51,7 @@ def test_a_raft_node_with_a_schedule_tells_lost_files_from_a_reset(release, tmp_
         save_schedule(api, tmp_path / "backup")
     subprocess.run(["find", tmp_path / "data", "-maxdepth", "1", "-type", "f", "-delete"], check=True)
     with Installation(release, tmp_path, storage).running() as api, release.fixed():
-        assert has_alarm(api)  # Without it, a new schedule would delete the backups of the lost data.
+        assert has_alarm(api)
     shutil.rmtree(tmp_path / "data")
     with Installation(release, tmp_path, storage).running() as api:
         assert not has_alarm(api)

@@ -107,12 +107,12 @@ def _error(status: int, code: str, message: str) -> web.Response:
 
 
 @asynccontextmanager
-async def serving_bucket() -> AsyncIterator[Bucket]:
+async def serving_bucket(port: int = 0) -> AsyncIterator[Bucket]:
     bucket = Bucket()
     server = web.Server(bucket.handle)
     runner = web.ServerRunner(server)
     await runner.setup()
-    site = web.TCPSite(runner, "127.0.0.1", 0)
+    site = web.TCPSite(runner, "127.0.0.1", port)
     await site.start()
     host, port = runner.addresses[0][:2]
     bucket.address = f"{host}:{port}"

@@ -217,7 +217,7 @@ async def test_two_servers_on_one_disk_prune_only_their_own_snapshots(after, mou
 
 
 async def test_a_snapshot_can_be_read_to_its_end_while_it_is_pruned(after, tmp_path):
-    old, content = tmp_path / "out/vault-snapshot-20200101T000000Z.snap", bytes(5 << 20)
+    old, content = tmp_path / "out" / (await after(DAY))[0], bytes(5 << 20)
     await asyncio.to_thread(old.write_bytes, content)
     with await asyncio.to_thread(old.open, "rb") as reader:
         assert old.name not in await after(DAY)

@@ -1,0 +1,130 @@
+"""Whose snapshots a schedule deletes, and what it and a restore report. tests/life_model has the longer sequences."""
+
+import asyncio
+import shutil
+
+import pytest
+from caveau.tests.server.interleaving import run_after
+from caveau.tests.support.problems import appears
+
+from . import test_latest
+from .bucket import serving_bucket
+from .snapshotting import on_disk, put, restore, save
+from .test_latest import DAY
+from .test_schedule import PATH, configure, files, in_bucket, local, status, take_due_snapshots
+
+pytestmark = pytest.mark.heavy
+
+server, after, mounted = test_latest.server, test_latest.after, test_latest.mounted
+
+
+async def problems_after_a_restart(server):
+    await server.seal()
+    await server.unseal()
+    return [problem.subject for problem in server.core.problems.current()]
+
+
+async def test_another_servers_snapshot_is_never_overwritten_and_is_reported_until_dismissed(after, tmp_path):
+    (first,) = await after(0)
+    async with on_disk("sqlite", tmp_path / "other") as other:
+        await configure(other, **local(tmp_path / "out"))
+        await take_due_snapshots(other)
+        assert "belongs to another server" in (await status(other))["last_snapshot_error"]
+        other.clock.advance(600)
+        await take_due_snapshots(other)
+        await appears(other.core, "snapshots_kept", first)
+        (path,) = await problems_after_a_restart(other)
+        await other.call("delete", path)
+        assert not await problems_after_a_restart(other)
+
+
+async def test_two_schedules_with_one_prefix_keep_their_own_numbers(server, after, tmp_path):
+    await configure(server, keep_latest=False)
+    (daily,) = await after(0)
+    await configure(server, "hourly", **local(tmp_path / "out"))
+    await after(3600)
+    assert await after(3600) == [daily, "vault-snapshot-20250615T170640Z.snap"]
+    assert not server.core.problems.current()
+
+
+async def test_a_recreated_schedule_prunes_the_snapshots_of_the_deleted_one(server, after, tmp_path):
+    await after(DAY)
+    await server.call("delete", f"{PATH}/config/daily")
+    await configure(server, **local(tmp_path / "out"))
+    assert len(await after(DAY)) == 1
+    assert not server.core.problems.current()
+
+
+async def test_the_snapshot_that_a_restore_undoes_expires_later_even_in_an_unreadable_bucket(server, after):
+    async with serving_bucket() as bucket:
+        bucket.readable = False
+        await configure(server, **in_bucket(bucket, retain=1, path_prefix="", keep_latest=False))
+        await after(0)
+        (old,) = bucket.objects.values()
+        await put(server, "app", "only copy")
+        await after(DAY)
+        (undone,) = bucket.objects
+        server.clock.advance(1)
+        await restore(server, old)
+        await after(0)
+        assert undone in bucket.objects
+        await after(3600)
+        assert (len(bucket.objects), server.core.problems.current()) == (1, [])
+
+
+async def test_new_keys_displace_no_daily_snapshot(server, after):
+    await configure(server, keep_latest=False)
+    daily = await after(DAY)
+    for _ in range(2):
+        server.clock.advance(1)
+        await server.call("update", "sys/rotate/root")
+        assert (await status(server))["lacks_current_keys"]
+        assert (await after(0))[:-1] == daily
+        assert "lacks_current_keys" not in await status(server)
+
+
+@pytest.mark.parametrize("remedy", ["move the files", "clear the setting"])
+async def test_a_directory_can_leave_the_disk_that_a_schedule_has_noticed(server, after, mounted, tmp_path, remedy):
+    mounted.add(directory := tmp_path / "out")
+    await after(DAY)
+    mounted.remove(directory)
+    await asyncio.to_thread(lambda: (directory.rename(tmp_path / "disk"), directory.mkdir()))
+    assert await after(DAY) == []
+    await appears(server.core, "storage_backup", "no disk is mounted")
+    if remedy == "move the files":
+        await asyncio.to_thread(shutil.copytree, tmp_path / "disk", directory, dirs_exist_ok=True)
+    else:
+        await configure(server, local_mount_point="")
+    assert {*await after(3600)} - {*await files(tmp_path / "disk")}
+
+
+async def test_what_a_restore_has_undone_is_a_problem_until_it_is_dismissed(server):
+    snapshot = await save(server)
+    await configure(server, keep_latest=False)
+    for _ in range(2):
+        await restore(server, snapshot)
+    await appears(server.core, "restore", "keep_latest")
+    assert await problems_after_a_restart(server) == ["schedule daily"]
+    await server.call("delete", "sys/storage/restore-report")
+    assert not await problems_after_a_restart(server)
+
+
+async def test_a_new_root_key_during_a_snapshot_is_no_failure(server, after, monkeypatch):
+    run_after(monkeypatch, server.core.snapshots, "save", lambda: server.call("update", "sys/rotate/root"))
+    assert len(await after(DAY)) == 2
+    assert not server.core.problems.current()
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_outdated_data_reports_the_newer_snapshots_in_a_bucket_when_it_starts(server, after, is_readable):
+    async with serving_bucket() as bucket:
+        bucket.readable = is_readable
+        await configure(server, **in_bucket(bucket, interval=DAY, path_prefix=""))
+        await after(0)
+        outdated = {key: await server.store.get(key) for key in await server.keys_stored("core/snapshots/")}
+        await put(server, "app", "only copy")
+        await after(300)
+        await server.seal()
+        await server.store.commit(outdated)
+        await server.unseal()
+        await appears(server.core, "snapshots_kept", "changes that this server lacks")

@@ -1,0 +1,110 @@
+"""A schedule deletes only its own snapshots, and only a forced restore undoes a lockdown."""
+
+import shutil
+import subprocess
+import time
+
+import pytest
+import requests
+from caveau.tests.support.released import V0_7
+from caveau.tests.support.waiting import until
+
+from .comparison import CURRENT, Release, compared_with
+from .installation import Installation
+from .test_backup_disk import stick  # noqa: F401
+from .test_snapshot_schedules import CONFIG, STATUS, save_schedule
+
+pytestmark = pytest.mark.long
+
+STORAGE = 'storage "file" { path = "$HOME/data" }'
+
+
+def next_second():
+    """Wait until a new snapshot gets another name."""
+    second = int(time.time())
+    until(lambda: int(time.time()) > second)
+
+
+def take_snapshot(api):
+    next_second()
+    before = api.read(STATUS)["last_snapshot_end"]
+    api.write(CONFIG)
+    until(lambda: api.read(STATUS)["last_snapshot_end"] != before)
+    return api.read(STATUS)["last_snapshot_url"]
+
+
+def stored(directory):
+    return {str(file) for file in directory.glob("snapshots/*.snap")}
+
+
+@compared_with(V0_7)
+def test_a_new_server_prunes_only_its_own_snapshots(release, tmp_path):
+    with Installation(release, tmp_path / "dead", STORAGE).running() as api:
+        backup = save_schedule(api, tmp_path)["last_snapshot_url"]
+    next_second()
+    with Installation(release, tmp_path / "new", STORAGE).running() as api:
+        save_schedule(api, tmp_path)
+        assert {take_snapshot(api)} == stored(tmp_path) - {backup}
+    with release.fixed():
+        assert backup in stored(tmp_path)
+
+
+@compared_with(V0_7)
+def test_a_server_that_was_reset_stays_healthy_and_keeps_the_newer_snapshot(release, tmp_path):
+    with (node := Installation(release, tmp_path, STORAGE)).running() as api:
+        save_schedule(api, tmp_path)
+    shutil.copytree(tmp_path / "data", tmp_path / "copy")
+    with node.running() as api:
+        newer = take_snapshot(api)
+    shutil.rmtree(tmp_path / "data")
+    (tmp_path / "copy").rename(tmp_path / "data")
+    for _ in range(2):
+        with node.running() as api:
+            assert take_snapshot(api) in stored(tmp_path)
+            assert not {"storage_writes_lost", "backup_failing"} & api.require("GET", "sys/health").body.keys()
+    with release.fixed():
+        assert newer in stored(tmp_path)
+
+
+@compared_with(V0_7)
+def test_a_downgrade_and_an_upgrade_leave_no_snapshot_behind(release, tmp_path):
+    with (new := Installation(Release(CURRENT), tmp_path, STORAGE)).running() as api:
+        save_schedule(api, tmp_path)
+    for node in (Installation(release, tmp_path, STORAGE, new.token), new):
+        with node.running() as api:
+            assert {take_snapshot(api)} == stored(tmp_path)
+            assert api.read("sys/problems")["problems"] == []
+
+
+@compared_with(V0_7)
+def test_an_empty_mount_point_gets_no_snapshot_unless_the_others_were_moved_there(release, stick, tmp_path):  # noqa: F811
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        save_schedule(api, stick)
+        shutil.copytree(stick, tmp_path / "moved")
+        subprocess.run(["umount", stick], check=True)
+        take_snapshot(api)
+        misplaced = stored(stick)
+        shutil.copytree(tmp_path / "moved", stick, dirs_exist_ok=True)
+        take_snapshot(api)
+        subprocess.run(["mount", "-t", "tmpfs", "none", stick], check=True)
+        assert api.read(STATUS)["last_snapshot_error"] == ""
+    with release.fixed():
+        assert not misplaced
+
+
+@compared_with(V0_7)
+def test_only_undoing_a_lockdown_needs_force(release, tmp_path):
+    with (node := Installation(release, tmp_path, STORAGE)).uninitialized() as api:
+        keys = api.write("sys/init", {"recovery_shares": 1, "recovery_threshold": 1}).body
+    node.token = keys["root_token"]
+    with node.running() as api:
+        url, headers = f"{api.server.address}/v1/sys/storage/raft/snapshot", {"X-Vault-Token": node.token}
+        snapshot = requests.get(url, headers=headers, timeout=120).content
+        api.write("sys/rotate/root")
+        save_schedule(api, tmp_path)
+        assert requests.post(url, snapshot, headers=headers, timeout=120).status_code == 204
+        new = api.write("sys/lockdown", {"keys": keys["recovery_keys"], "secret_shares": 1, "secret_threshold": 1}).data
+        api.write(new["verification_path"], {"key": new["keys"][0], "nonce": new["verification_nonce"]})
+        requests.post(url, snapshot, headers={"X-Vault-Token": new["root_token"]}, timeout=120)
+        with release.fixed():
+            assert not api.accepts(node.token)
