@@ -58,6 +58,14 @@ def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, cl
         page.click("Save")
         until(lambda: list(tmp_path.glob("*.snap")))
         assert client.read(path)["data"] == saved | {"path_prefix": str(tmp_path)}
+
+        page.wait_for_text(f"{tmp_path}/vault-snapshot-")
+        page.click("Edit disk")
+        page.click("Also save a snapshot soon after each change")
+        page.fill("Mount point", str(tmp_path))
+        page.click("Save")
+        page.wait_for_text("no disk is mounted")
+        assert client.read(path)["data"]["keep_latest"]
     finally:
         client.delete(path)
 

@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
@@ -42,6 +43,8 @@ export function ScheduleForm({ schedule, suggestedName = "", onSaved, onClose }:
   const [retain, setRetain] = useState(String(schedule?.retain ?? 14));
   const [storageType, setStorageType] = useState(schedule?.storage_type ?? "local");
   const [directory, setDirectory] = useState(schedule?.path_prefix ?? "/var/lib/caveau/snapshots");
+  const [mountPoint, setMountPoint] = useState(schedule?.local_mount_point ?? "");
+  const [keepLatest, setKeepLatest] = useState(schedule ? Boolean(schedule.keep_latest) : true);
   const [s3Settings, setS3Settings] = useState<Record<string, string>>({
     aws_s3_bucket: schedule?.aws_s3_bucket ?? "",
     aws_s3_region: schedule?.aws_s3_region ?? "",
@@ -52,7 +55,13 @@ export function ScheduleForm({ schedule, suggestedName = "", onSaved, onClose }:
     const s3 = Object.fromEntries(
       Object.entries(s3Settings).filter(([key, text]) => text || key.startsWith("aws_s3_")),
     );
-    const settings = { interval, retain, ...(storageType === "local" ? { path_prefix: directory } : s3) };
+    // Sending these two unchanged would count as the owner's decision against them.
+    const local = {
+      path_prefix: directory,
+      ...(mountPoint !== (schedule?.local_mount_point ?? "") && { local_mount_point: mountPoint }),
+    };
+    const latest = keepLatest !== Boolean(schedule?.keep_latest) && { keep_latest: String(keepLatest) };
+    const settings = { interval, retain, ...latest, ...(storageType === "local" ? local : s3) };
     if (schedule) await writeSchedule(name, settings);
     else
       await createSchedule(name, {
@@ -80,17 +89,26 @@ export function ScheduleForm({ schedule, suggestedName = "", onSaved, onClose }:
         onValueChange={setRetain}
         hint="When this number is exceeded, the oldest snapshot is deleted. Enter 0 to keep all."
       />
+      <Checkbox label="Also save a snapshot soon after each change" checked={keepLatest} onChange={setKeepLatest} />
       {schedule ? null : (
         <Select label="Destination" value={storageType} options={STORAGE_TYPES} onValueChange={setStorageType} />
       )}
       {storageType === "local" ? (
-        <Field
-          label="Directory"
-          required
-          value={directory}
-          onValueChange={setDirectory}
-          hint="Copy this directory to another machine regularly. Otherwise, a disk failure destroys the snapshots too."
-        />
+        <>
+          <Field
+            label="Directory"
+            required
+            value={directory}
+            onValueChange={setDirectory}
+            hint="Copy this directory to another machine regularly. Otherwise, a disk failure destroys the snapshots too."
+          />
+          <Field
+            label="Mount point"
+            value={mountPoint}
+            onValueChange={setMountPoint}
+            hint="For a removable disk or a network share, such as /mnt/backup. Snapshots fail while it is not mounted."
+          />
+        </>
       ) : (
         s3Fields(schedule && "Leave empty to keep the saved key.").map(([key, label, hint]) => (
           <Field

@@ -14,6 +14,8 @@ export interface Schedule {
   retain: number;
   storage_type: string;
   path_prefix: string;
+  keep_latest?: boolean;
+  local_mount_point?: string;
   aws_s3_bucket?: string;
   aws_s3_region?: string;
   aws_s3_endpoint?: string;
