@@ -1,0 +1,62 @@
+"""No life of a server breaks the four rules of backups. ``.ci/release life`` searches for new ones."""
+
+import pytest
+from caveau.tests.life_model.run import replay, transit_server
+
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+
+DAY = {"do": "wait", "days": 1}
+
+
+def schedule(name, retain=1, **settings):
+    return {"do": "schedule", "name": name, "retain": retain, **settings}
+
+
+LIVES = {
+    "an empty server replaces a dead one": [
+        {"storage": "file", "seal": "static", "may_read_s3": False},
+        "write", schedule("s3"), DAY, schedule("nas"), "start_empty", "dismiss_problems", DAY, "restore", DAY,
+    ],
+    "outdated data": [
+        {"storage": "file", "seal": "shamir"},
+        schedule("s3"), "copy_data", "write", DAY, "start_on_old_copy", DAY, "restart", "dismiss_problems", DAY,
+    ],
+    "a home server gets new keys": [
+        {"storage": "raft", "seal": "static"},
+        "write", schedule("stick"), "lock_down", "unplug_or_plug", "rotate_seal_key", "unplug_or_plug",
+    ],
+    "a transit key is retired": [
+        {"storage": "raft", "seal": "transit"},
+        "write", schedule("nas"), {"do": "rotate_seal_key", "retires_old": True}, "restart", "rekey",
+    ],
+    "a restore undoes everything": [
+        {"storage": "file", "seal": "static"},
+        "write", schedule("nas", 3), schedule("nas", 3, keep_latest=True), "revoke", "remove_machine", "lock_down",
+        schedule("s3"), "restore", "dismiss_problems",
+    ],
+    "a restore brings back old shares": [
+        {"storage": "raft", "seal": "shamir"}, "write", schedule("nas"), "rotate_root_key", "rekey", "restore",
+    ],
+    "an upgrade": [
+        {"storage": "raft", "seal": "shamir", "may_read_s3": False,
+         "before_upgrade": [{"do": "write"}, schedule("s3"), schedule("nas"), {"do": "rekey"}]},
+        "restart", DAY,
+    ],
+}  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def _loop_never_blocks():
+    """The model's owner moves disks and files on the server's event loop, which the detector would reject."""
+
+
+@pytest.fixture(scope="module")
+def transit_address():
+    with transit_server() as address:
+        yield address
+
+
+@pytest.mark.parametrize("name", LIVES)
+def test_a_life_keeps_the_rules(name, transit_address):
+    violations = replay([{"do": step} if isinstance(step, str) else step for step in LIVES[name]], transit_address)
+    assert not violations, "\n\n".join(violations.values())
