@@ -17,6 +17,7 @@ async def test_a_restore_is_forwarded(monkeypatch: pytest.MonkeyPatch) -> None:
 
     async def restore(sent, authorize, *, force, allow_incomplete):
         restored.append((b"".join([chunk async for chunk in sent]), force))
+        return []
 
     async with cluster() as two:
         active, standby = two.nodes
