@@ -78,7 +78,6 @@ class Lazy(NamedTuple):
     name: str
     summary: str
     target: str
-    common: bool = False
     in_client_file: bool = True
 
     def load(self) -> Command | Group:

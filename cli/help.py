@@ -8,13 +8,24 @@ from . import global_flags, terminal
 from .command import Command, Group, Lazy, available_children
 from .flags import Flag
 
+_TASKS = {
+    "Set up and run a server": "setup server status operator apply plan export",
+    "Store and read secrets": "kv search read write patch delete list scan unwrap",
+    "Deliver secrets to hosts and applications": "machine sync exec run agent proxy ssh",
+    "Log in and manage access": "login user grant who-can mfa policy auth token lease namespace",
+    "Manage secrets engines": "secrets pki transit plugin",
+    "Monitor and investigate": "audit events monitor debug version-history lab",
+}
+
 
 def root_page(group: Group) -> str:
-    """Return the top-level help page of ``caveau``."""
-    common = [child for child in available_children(group) if isinstance(child, Lazy) and child.common]
-    others = sorted((child for child in available_children(group) if child not in common), key=lambda child: child.name)
-    parts = ["Usage: caveau <command> [args]", "", "Common commands:", *_format_subcommands(common)]
-    return "\n".join([*parts, "", "Other commands:", *_format_subcommands(others)])
+    """Return the top-level help page of ``caveau``, with the commands grouped by task."""
+    children = available_children(group)
+    lines = {child.name: line for child, line in zip(children, _format_subcommands(children), strict=True)}
+    parts = ["Usage: caveau <command> [args]"]
+    for task, names in _TASKS.items():
+        parts += ["", f"{task}:", *(lines.pop(name) for name in names.split() if name in lines)]
+    return "\n".join([*parts, "", "Other commands:", *lines.values()])
 
 
 def help_page(node: Command | Group, words: list[str]) -> str:

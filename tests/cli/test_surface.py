@@ -132,3 +132,9 @@ def test_help_page_leaves_out_flags_without_effect() -> None:
     text = help.help_page(entry.load(), ["server"])
     assert "\n  -dev-persist" in text
     assert "\n  -dev-consul" not in text
+
+
+def test_the_main_help_starts_with_setup_and_lists_each_command_once() -> None:
+    names = [line.split()[0] for line in help.help_page(ROOT, []).splitlines() if line.startswith(" ")]
+    assert names[0] == "setup"
+    assert sorted(names) == sorted(child.name for child in ROOT.children)
