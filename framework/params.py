@@ -202,7 +202,7 @@ class Params:
         return name if (spec := cls._specs_by_key.get(name)) is None else spec.key
 
     @classmethod
-    def other_names(cls, name: str, body: Mapping[str, Any]) -> list[str]:
+    def aliases_of(cls, name: str, body: Mapping[str, Any]) -> list[str]:
         """Return the other names of the parameter that ``body`` sets as ``name``, or none if that has no effect."""
         spec = cls._specs_by_key.get(name)
         if spec is None or spec.is_overridden(name, body) or (spec.field.alias_of and body[name] in ("", None)):

@@ -59,7 +59,7 @@ def _as_read(rule: Rule, name: str, data: Mapping[str, Any], params: type[Params
     """
     names, value = [name.lower()], data[name]
     if params is not None:
-        names += params.other_names(name, data)
+        names += params.aliases_of(name, data)
         if not any(value in rule.allowed.get(each, ()) for each in names):
             value = params.split(name, value)
     return name, value, names
