@@ -120,7 +120,7 @@ class TracedRaft(Raft):
             self._record(("timeout", self.trace_clock(), text))
 
     def _record_view(self) -> None:
-        """Record a ``View`` if the election timer or the progress of a follower has changed."""
+        """Record a ``View`` if the election timer, the lease or the progress of a follower has changed."""
         deadline = self.election.deadline
         if deadline != self._timer.deadline:
             self._timer = self._read_timer()
@@ -128,9 +128,16 @@ class TracedRaft(Raft):
             peer: (progress.state.value, progress.next_index, progress.match_index)
             for peer, progress in (self.replication.progress.items() if self.is_leader else ())
         }
-        if (view := (deadline, followers)) != self._view:
+        if (view := (deadline, followers, expiry := self._granted_lease_expiry())) != self._view:
             self._view, timer = view, None if self.is_leader else max(deadline - self.clock(), 0.0)
-            self._record(("view", self.trace_clock(), self.node_id, timer, followers))
+            self._record(("view", self.trace_clock(), self.node_id, timer, followers, max(expiry - self.clock(), 0.0)))
+
+    def _granted_lease_expiry(self) -> float:
+        """Return when the lease ends that a quorum has granted to this leader, even if a variant assumes more."""
+        if not (self.is_leader and self.election.other_voters):
+            return 0.0
+        expiries = sorted(self.replication.progress[voter].lease_expiry for voter in self.election.other_voters)
+        return min(expiries[len(expiries) // 2], self.replication.lease_expiry)
 
     def _on_log_durable(self) -> None:
         flush = self.log.wal.last_flush

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from operator import attrgetter
 
-from .run import NodeState, Run, Violation, Write
+from .run import NodeState, Read, Run, Violation, Write
 
 LOST_WRITE, STALE_READ = "an acknowledged write was lost", "a read returned a stale value"
 _ROUNDING_SECONDS = 1e-6
@@ -56,8 +56,8 @@ def _overwritten(writes: Sequence[Write], states: Sequence[NodeState]) -> Iterat
                     break
 
 
-def check_reads(run: Run) -> list[Violation]:
-    """Return a violation if a read returned an older value than a write or a read that had completed before it."""
+def stale_reads(run: Run) -> list[Read]:
+    """Return the reads that returned an older value than a write or a read that had completed before them."""
     reads = [read for read in run.reads if read.entry]
     seen: defaultdict[int, list[tuple[float, float]]] = defaultdict(list)  # the time and the value, by writer
     for write in run.writes:
@@ -68,13 +68,16 @@ def check_reads(run: Run) -> list[Violation]:
     for responses in seen.values():
         responses.sort()
     newest = {writer: list(accumulate((value for _, value in responses), max)) for writer, responses in seen.items()}
-    stale = [
+    return [
         read
         for read in reads
         if (count := bisect_left(seen[read.writer], (read.began,)))
         and read.found < newest[read.writer][count - 1] - _ROUNDING_SECONDS
     ]
-    if not stale:
+
+
+def check_reads(run: Run) -> list[Violation]:
+    if not (stale := stale_reads(run)):
         return []
     first = min(stale, key=attrgetter("began"))
     location = f"at {first.began:.3f} s on {first.node}"

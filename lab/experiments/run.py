@@ -209,12 +209,13 @@ class Delivery(NamedTuple):
 
 class View(NamedTuple):
     """The volatile state of ``node``: the seconds left on its election timer, or on a leader the replication state, the
-    next index and the match index of each follower."""
+    next index and the match index of each follower, and the seconds left on its lease."""
 
     at: float
     node: str
     timer: float | None
     followers: Mapping[str, Sequence[Any]]
+    lease: float = 0.0
 
 
 class Violation(NamedTuple):

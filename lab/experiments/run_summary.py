@@ -46,16 +46,15 @@ def applicable_measures(run: Run) -> list[str]:
 
 
 def describe_run(run: Run) -> list[str]:
-    """Return paragraphs with the run's events, measures, waits, lags, unmet expectations and violations."""
+    """Return paragraphs with what went wrong, and then the run's events, measures, waits and lags."""
     experiment = run.experiment
     figures = [
         f"    {name:<10}{_format_result(run, name):>10}   {MEASURES[name].text}" for name in applicable_measures(run)
     ]
     events = [f"    {at:>8.2f} s  {description}" for at, description in sorted(_events(run), key=itemgetter(0))]
     verdict = [] if run.violations else [NO_VIOLATION_NOTE]
-    parts = [[experiment.title], events, conclusions(run) + verdict, figures, [stall_note(run)]]
-    parts += [describe_waits(run), describe_timeouts(run), describe_traffic(run), describe_lags(run), failures(run)]
-    parts.append(describe_variant(run))
+    parts = [[experiment.title], describe_failures(run), events, conclusions(run) + verdict, figures, [stall_note(run)]]
+    parts += [describe_waits(run), describe_timeouts(run), describe_traffic(run), describe_lags(run)]
     return [text for lines in parts if (text := "\n".join(lines))]
 
 
@@ -90,21 +89,22 @@ def unfired_triggers(run: Run) -> list[str]:
 
 
 def failures(run: Run) -> list[str]:
-    """Return a line for each unmet expectation and each violated guarantee."""
+    """Return a line for each violated guarantee and each unmet expectation."""
     unmet = [
         f"{expectation.text}: not met, measured {_format_result(run, expectation.measure)}"
         for expectation in unmet_expectations(run)
     ]
-    return [*unmet, *map(str, run.violations)]
+    return [*map(str, run.violations), *unmet]
 
 
-def describe_variant(run: Run) -> list[str]:
-    """Name the rule that the experiment breaks, and say so if its clients have been lucky."""
-    if not (name := run.experiment.variant):
-        return []
-    was_lucky = bool(run.violations) and not has_harmed_clients(run)
-    luck = ["The checks found no lost write and no stale read in this run."] * was_lucky
-    return [*luck, f"Broken rule ({name}): {VARIANTS[name]}"]
+def describe_failures(run: Run) -> list[str]:
+    """Return the first violation, the rule that the experiment breaks, and then the consequences."""
+    lines = failures(run)
+    if name := run.experiment.variant:
+        lines.insert(1, f"Broken rule ({name}): {VARIANTS[name]}")
+        if run.violations and not has_harmed_clients(run):
+            lines.append("No client noticed this: it affected nothing that was acknowledged to a writer or read.")
+    return lines
 
 
 def stall_note(run: Run) -> str:

@@ -42,4 +42,8 @@ VARIANTS = {
     "two-membership-changes": Variant(
         "A leader starts a membership change before the previous one is committed",
         "§4.1 of the dissertation", "Proposals._prepare_configuration_change", "consensus/proposals.py"),
+    "early-membership-change": Variant(
+        "A new leader starts a membership change before it has committed an entry of its term, which only a later "
+        "correction forbids",
+        "§4.1 of the dissertation", "Proposals._prepare_configuration_change", "consensus/proposals.py"),
 }  # fmt: skip

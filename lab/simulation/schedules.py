@@ -39,8 +39,11 @@ def random_sequel(rng: random.Random, at: float, nodes: tuple[str, ...]) -> list
 
 def _short_experiment(rng: random.Random) -> Iterator[str]:
     """One theme, with a few settings and other faults. With every fault at once, a cluster would only be down."""
-    theme = rng.choice((_failovers, _failovers, _minority, _minority, _deposed_leader, _crashes, _damage, _membership))
-    count = rng.choice({_minority: (3, 4, 5, 5), _membership: (1, 2, 3, 4, 5)}.get(theme, (3, 3, 3, 5)))
+    theme = rng.choice(
+        (_failovers, _failovers, _minority, _minority, _deposed_leader, _crashes, _damage, _membership, _rival_changes)
+    )
+    counts = {_minority: (3, 4, 5, 5), _membership: (1, 2, 3, 4, 5), _rival_changes: (3, 4, 4, 4, 5)}
+    count = rng.choice(counts.get(theme, (3, 3, 3, 5)))
     nodes = [f"n{number + 1}" for number in range(count)]
     yield f"nodes = {count}"
     yield f"writers = {rng.choice(('1 every 300ms', '1 every 300ms', '2 every 500ms', '4/s'))}"
@@ -64,7 +67,7 @@ def _short_experiment(rng: random.Random) -> Iterator[str]:
     yield from theme(rng, nodes)
     for _ in range(rng.choice((0, 0, 1, 2, 5))):
         yield _any_fault(rng, nodes)
-    yield f"at {6 if theme is _failovers else 4}s: end"
+    yield f"at {6 if theme in (_failovers, _rival_changes) else 4}s: end"
 
 
 def _time(rng: random.Random, earliest: float, latest: float) -> str:
@@ -170,6 +173,18 @@ def _membership(rng: random.Random, nodes: list[str]) -> Iterator[str]:
         yield from (f"at {_time(rng, 1.5 * step, 1.5 * step + 1)}: {change}" for step, change in enumerate(changes))
     yield f"after {_time(rng, 0, 1)} when any appends a configuration for {_time(rng, 0, 2)}: {_outage(rng, 'it')}"
     yield f"when any becomes leader: demote {rng.choice(nodes)}"
+
+
+def _rival_changes(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A leader cannot replicate a membership change. Its successor starts another one, and the cluster splits.
+
+    With an even number of voters, each half can then be a majority of its own configuration.
+    """
+    node, elected = rng.choice(nodes[1:]), "when any becomes leader"
+    yield f"at 0.1s for {_time(rng, 1.5, 3)}: drop AppendEntries n1 -> others"
+    yield f"at {_time(rng, 0.1, 0.5)}: demote {node}"
+    yield f"{elected}: demote {rng.choice(('n1', rng.choice(nodes)))}"
+    yield f"{elected} for {_time(rng, 2, 4)}: partition it {rng.choice((node, rng.choice(nodes)))} | others"
 
 
 def _lasting_faults(rng: random.Random) -> str:

@@ -116,6 +116,12 @@ class _TwoMembershipChanges(Proposals):
             return super()._prepare_configuration_change(proposal, change)
 
 
+class _EarlyMembershipChange(Proposals):
+    def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
+        with patch.object(Replication, "has_committed_in_term", True):
+            return super()._prepare_configuration_change(proposal, change)
+
+
 OVERRIDES: dict[str, tuple[type, ...]] = {
     "pre-vote": (_WithoutPreVote,),
     "leases": (_GrantsNoLease, _HoldsNoLease),
@@ -129,6 +135,7 @@ OVERRIDES: dict[str, tuple[type, ...]] = {
     "append-without-check": (_AppendWithoutCheck,),
     "read-without-lease": (_ReadWithoutLease,),
     "two-membership-changes": (_TwoMembershipChanges,),
+    "early-membership-change": (_EarlyMembershipChange,),
 }
 
 

@@ -67,8 +67,11 @@ for (const [client, node, began, ended, entry] of data.writes) {
   if (entry) addEvent(ended, "reply", `Writer ${client} gets a response from ${node} after ${formatDuration(ended - began)}`);
   else addEvent(ended, "failed", `Writer ${client} gets an error because ${node} could not commit its write, after ${formatDuration(ended - began)}`);
 }
-for (const [client, node, began, ended, entry] of data.reads) {
-  addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${entry ? "gets a response" : "gets no response"} from ${node} after ${formatDuration(ended - began)}`, true);
+for (const [client, node, began, ended, entry, isStale] of data.reads) {
+  addEvent(ended, entry ? "read" : "failed", `Reader ${client - 1000000} ${isStale ? "gets a stale value" : entry ? "gets a response" : "gets no response"} from ${node} after ${formatDuration(ended - began)}`, !isStale);
+}
+for (const node of NODES) for (const [, until] of data.leases[node]) {
+  if (until > 0 && until < END_SECONDS) addEvent(until, "read", `The lease of ${node} ends`, !data.reads.length);
 }
 events.sort((a, b) => a.at - b.at);
 
@@ -162,6 +165,7 @@ function draw() {
     for (const span of roles.get(node)) if (ROLE_COLOURS[span.role]) fillSpan(span.at, span.until, top, LANE_HEIGHT - 8, ROLE_COLOURS[span.role]);
     for (const span of roles.get(node).slice(1)) if (span.at > view.from) fillSpan(span.at, span.at, top, 16, "soft");
     for (const outage of outages) if (outage.node === node) fillSpan(outage.since, outage.until, top, LANE_HEIGHT - 8, "away");
+    for (const [since, until] of data.leases[node]) fillSpan(since, until, top - 4, 4, "lease");
     context.fillStyle = colour("ink"); context.fillText(node, 2, nodeToY(node) + 4, LABEL_WIDTH - 8);
   }
   for (const [index, leader, logged, synced] of data.entries) if (synced > view.from && logged < view.to) fillSpan(logged, synced, nodeToY(leader) + LANE_HEIGHT / 2 - 20, 6, "disk");
@@ -181,6 +185,11 @@ function draw() {
     const [fromX, fromY, toX, toY] = messageEndpoints(message);
     context.lineWidth = listedEvents[selectedIndex]?.message === message ? 4 : 1;
     context.beginPath(); context.moveTo(fromX, fromY); context.lineTo(toX, toY); context.stroke();
+  }
+  for (const [, node, , ended, entry, isStale] of data.reads) {
+    if (!entry || ended < view.from || ended > view.to) continue;
+    context.fillStyle = colour(isStale ? "failed" : "ink");
+    context.beginPath(); context.arc(timeToX(ended), nodeToY(node), isStale ? 5 : 2.5, 0, 2 * Math.PI); context.fill();
   }
   context.restore();
   for (const node of NODES) for (const span of roles.get(node)) {

@@ -11,6 +11,7 @@ from math import isfinite
 from pathlib import Path
 from typing import Any
 
+from ..experiments.client_history import stale_reads
 from ..experiments.history import node_events, overwrites
 from ..experiments.leaderless import describe_timeouts
 from ..experiments.measures import MEASURES
@@ -19,8 +20,7 @@ from ..experiments.run import Message, NodeState, Run, Write
 from ..experiments.run_summary import (
     applicable_measures,
     conclusions,
-    describe_variant,
-    failures,
+    describe_failures,
     format_measure,
     stall_note,
 )
@@ -59,6 +59,7 @@ def _json(data: object) -> str:
 def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
     """Return the data that ``page.js`` displays. Times are in seconds."""
     messages, writes, every = _downsample(run)
+    stale = set(stale_reads(run))
     return {
         "nodes": run.experiment.nodes,
         "end": run.experiment.end,
@@ -71,7 +72,7 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         "note": "\n".join([*conclusions(run), stall_note(run).replace("\n", " ")]).strip(),
         "waits": "\n".join(describe_waits(run)),
         "replication": "\n".join([*describe_timeouts(run), *describe_traffic(run)]),
-        "wrong": [*failures(run), *describe_variant(run)],
+        "wrong": describe_failures(run),
         "is_safe": not (run.experiment.variant or any(isfinite(violation.at) for violation in run.violations)),
         "every": every,
         "faults": _rows(run.faults),
@@ -85,7 +86,8 @@ def _data(run: Run, settings: Mapping[str, str]) -> dict[str, Any]:
         ),
         "messages": _rows(messages),
         "writes": _rows(writes),
-        "reads": _rows(run.reads),
+        "reads": _rows((*read[:5], read in stale) for read in run.reads),
+        "leases": {node: _rows(_leases(run, node)) for node in run.experiment.nodes},
         "entries": list(_entries(run, every)),
         "rules": _rules(run.experiment.switched_off, run.experiment.variant),
     }
@@ -142,6 +144,17 @@ def _views(run: Run) -> dict[str, list[list[Any]]]:
         node: _rows([(view.at, view.timer, view.followers) for view in run.views if view.node == node][::every])
         for node in run.experiment.nodes
     }
+
+
+def _leases(run: Run, node: str) -> list[list[float]]:
+    """Return the start and the end of each period in which a node held a lease."""
+    periods: list[list[float]] = []
+    for view in (view for view in run.views if view.node == node):
+        if periods and periods[-1][1] >= view.at:  # it is renewed, or given up
+            periods[-1][1] = view.at + view.lease
+        elif view.lease:
+            periods.append([view.at, view.at + view.lease])
+    return periods
 
 
 def _downsample(run: Run) -> tuple[Sequence[Message], Sequence[Write], int]:

@@ -76,3 +76,22 @@ def test_the_timeline_opens_at_the_first_wrong_step(chromium, tmp_path):
     assert "while 1 of 3 disks had it" in chromium.run(CURRENT)
     assert "Replication._respond" in chromium.run("return $('rule').textContent")
     assert not chromium.run("return events.some((event) => event.text.includes('for a quorum'))")
+    first, second, *_ = chromium.run("return $('title').nextElementSibling.textContent").splitlines()
+    assert (first.split(":")[0], second.split(":")[0]) == ("a commit had no quorum", "Broken rule (ack-before-flush)")
+
+
+def test_the_lease_and_the_stale_reads_after_it_are_drawn(chromium, tmp_path):
+    text = "break = read-without-lease\nreaders = 1 on n1 every 20ms\nat 0.1s: partition n1 | others\n"
+    write(tmp_path / "run.html", simulate_run(parse_experiment(f"{text}at 0.65s: timeout n2\nat 1s: end"), 1), {})
+    chromium.open(f"file://{tmp_path}/run.html")
+
+    def is_drawn(name, node, at, offset="-LANE_HEIGHT / 2 + 2"):
+        return chromium.run(
+            f"cursorTime = 0; draw(); const [x, y] = [timeToX({at}), nodeToY('{node}') + {offset}];"
+            "const [r, g, b] = context.getImageData(x * devicePixelRatio, y * devicePixelRatio, 1, 1).data;"
+            f"return parseInt(colour('{name}').trim().slice(1), 16) === (r << 16 | g << 8 | b)"
+        )
+
+    assert [is_drawn("lease", "n1", at) for at in (0.4, 0.6)] == [True, False]
+    assert is_drawn("failed", "n1", "listedEvents.find((event) => event.text.includes('gets a stale value')).at", "0")
+    assert is_drawn("ink", "n1", "data.reads[15][3]", "0")

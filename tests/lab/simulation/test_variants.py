@@ -28,6 +28,7 @@ FIRST_VIOLATIONS = {
     "append-without-check": "two logs do not match",
     "read-without-lease": "a read returned a stale value",
     "two-membership-changes": "a committed entry was lost",
+    "early-membership-change": "a committed entry was lost",
 }
 
 
@@ -54,8 +55,9 @@ def test_a_found_file_fails_only_while_its_rule_is_broken(name, capsys):
     seed = re.search(r"-seed=\d+", path.read_text())[0]
     assert main(["lab", seed, str(path)]) == 1, f"replace the file with: caveau lab -search -break={name} {path}"
     output = capsys.readouterr().out
-    assert f"\n\n{FIRST_VIOLATIONS[name]}: " in output
-    assert VARIANTS[name].function in output
+    violation, rule, *_ = output.splitlines()
+    assert violation.startswith(f"{FIRST_VIOLATIONS[name]}: ")
+    assert VARIANTS[name].function in rule
     assert main(["lab", seed, "-break=none", str(path)]) == 0
 
 
