@@ -167,12 +167,15 @@ def state(run: Invocation) -> int:
     for name, server in servers.items():
         lines.append(f"   {name}")
         lines += [f"      {title + ':':19}{values.to_text(server.get(key))}" for title, key in _SERVER_COLUMNS.items()]
+        if server.get("sealed"):
+            lines.append(f"      {'Sealed:':19}true")
     return run.echo("\n".join(lines) + "\n")
 
 
 def _server_output(server: dict[str, Any]) -> dict[str, Any]:
     """Return a server's autopilot state with the field names of the Vault CLI's JSON output."""
-    return {title: server.get(name, "") for title, name in _SERVER_OUTPUT_FIELDS.items()}
+    fields = {title: server.get(name, "") for title, name in _SERVER_OUTPUT_FIELDS.items()}
+    return fields | ({"Sealed": True} if server.get("sealed") else {})
 
 
 def members(run: Invocation) -> int:

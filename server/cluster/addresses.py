@@ -7,6 +7,7 @@ which nobody would notice until they have to elect a leader.
 from __future__ import annotations
 
 import logging
+from dataclasses import replace
 
 from ...storage.raft.interface import Server
 from .local_node import LocalNode
@@ -30,7 +31,7 @@ class MemberAddresses:
             is_self = member.id == cluster.node
             address = cluster.address if is_self else cluster.store.transport.advertised_address(member.id)
             if address and address != member.address:
-                moved[Server(member.id, address)] = member
+                moved[replace(member, address=address)] = member
         self._retry_at = {new: self._retry_at.get(new, cluster.clock.monotonic()) for new in moved}
         self.failures = {new.id: self.failures[new.id] for new in moved if new.id in self.failures}
         for new, old in moved.items():

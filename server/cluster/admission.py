@@ -1,17 +1,18 @@
 """Admits new nodes to the cluster, on the leader. A node must prove that it has the seal's key or a join token.
 
-A challenge can be answered once, within ten minutes. A join token can be used once, within its TTL. The new member gets
-a certificate for a key that it generated itself.
+A challenge can be answered once, within ten minutes and until the keys are replaced. A join token can be used once,
+within its TTL. The new member gets a certificate for a key that it generated itself.
 """
 
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import os
 import re
 import secrets
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
 import orjson
@@ -20,11 +21,14 @@ from cryptography.hazmat.primitives.asymmetric import ec
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
+from ...framework.storage import View
 from ...storage.raft.interface import Server
 from ...storage.seals.shamir import ShamirSeal
+from ..access.tokens.join_tokens import JOIN_TOKEN_PREFIX, store_join_token
 from ..config import split_address
 from ..seal.root_key import SHAMIR_KEY
 from . import proof
+from .disk_id import derive_disk_id
 from .local_node import LocalNode, MemberRecord
 from .proof import JoinRequest
 from .settings import NODE_ID_PATTERN
@@ -36,7 +40,6 @@ _log = logging.getLogger(__name__)
 
 NODE_PREFIX = "core/raft/node/"
 """The storage prefix of the member records. The rest of the key is the node ID."""
-JOIN_TOKEN_PREFIX = "core/raft/join-token/"
 _CHALLENGE_TTL_SECONDS = 600.0
 _MAX_CHALLENGES = 1000
 _MIN_SILENCE_SECONDS = 3.0  # several heartbeats, even with the largest performance_multiplier
@@ -45,7 +48,8 @@ _MIN_SILENCE_SECONDS = 3.0  # several heartbeats, even with the largest performa
 class Admission:
     def __init__(self, cluster: LocalNode, seal: SealCore) -> None:
         self._cluster, self._seal = cluster, seal
-        self._challenges: dict[str, tuple[float, bytes]] = {}  # by node: expiry and secret, oldest first
+        # by node: expiry, secret and ``_root_key_hash``, oldest first
+        self._challenges: dict[str, tuple[float, bytes, bytes]] = {}
         self._admit_lock = asyncio.Lock()  # otherwise concurrent requests could use one join token or one node ID
 
     async def create_challenge(self, node: str) -> dict[str, Any]:
@@ -55,10 +59,10 @@ class Admission:
         self._cluster.require_leader()
         if not NODE_ID_PATTERN.fullmatch(node):
             raise InvalidRequest("server_id must be provided: up to 64 letters, digits, dots, dashes and underscores")
-        secret = os.urandom(proof.SECRET_BYTES)
+        secret, root_key_hash = os.urandom(proof.SECRET_BYTES), self._root_key_hash
         wrapped = await (await self._challenge_seal()).wrap(secret)
         self._challenges.pop(node, None)
-        self._challenges[node] = self._cluster.clock.monotonic() + _CHALLENGE_TTL_SECONDS, secret
+        self._challenges[node] = self._cluster.clock.monotonic() + _CHALLENGE_TTL_SECONDS, secret, root_key_hash
         if len(self._challenges) > _MAX_CHALLENGES:
             # Anyone can request challenges, so rejecting new ones would let anyone keep real nodes from joining.
             del self._challenges[next(iter(self._challenges))]
@@ -77,14 +81,10 @@ class Admission:
             },
         }
 
-    async def create_join_token(self, seconds: float) -> str:
-        """Create and store a single-use join token that expires after ``seconds``."""
-        self._cluster.require_leader()
-        name, secret = os.urandom(proof.TOKEN_ID_BYTES), os.urandom(proof.SECRET_BYTES)
-        expires_at = self._cluster.clock.time() + seconds
-        stored = orjson.dumps({"secret": proof.encode(secret), "ends": expires_at})
-        await self._cluster.write({JOIN_TOKEN_PREFIX + name.hex(): stored})
-        return proof.format_token(name, secret)
+    @property
+    def _root_key_hash(self) -> bytes:
+        """Changes with each rekey, lockdown and new seal key."""
+        return hashlib.sha256(self._cluster.root_key).digest()
 
     async def admit(self, request: JoinRequest) -> dict[str, Any]:
         """Verify a join request, add the node as a non-voter, and issue its certificate. Raises InvalidRequest."""
@@ -98,7 +98,7 @@ class Admission:
         ID, or another node has the address.
         """
         self._cluster.require_leader()
-        cluster = self._cluster
+        cluster, root_key_hash = self._cluster, self._root_key_hash
         secret, changes = await self._consume_secret(request)
         proof.verify(request.answer, secret, "node", *request.claims)
         key = _parse_public_key(request.public_key)
@@ -120,8 +120,13 @@ class Admission:
             _log.warning("node %s has lost its data: it was removed, and joins again as a non-voter", existing.id)
         changes[NODE_PREFIX + request.server_id] = MemberRecord(request.non_voter, secrets.token_hex(16)).dump()
         await cluster.write(changes)
-        await cluster.engine.add(Server(request.server_id, address, voter=False))
-        certificate, authority = await cluster.issue_certificate(request.server_id, key)
+        await cluster.record_own_disk_id()
+        disk_id = derive_disk_id(request.public_key) if request.keeps_disk_id else ""
+        await cluster.engine.add(Server(request.server_id, address, voter=False, disk_id=disk_id))
+        certificate, authority = await cluster.issue_certificate(request.server_id, key, disk_id=disk_id)
+        if root_key_hash != self._root_key_hash:
+            await cluster.remove(request.server_id)
+            raise InvalidRequest("the cluster's keys were replaced while this node was joining: join again")
         pems = certificate.decode(), authority.decode()
         cluster.require_leader()  # so that the last applied entry is from the current term
         term, index = cluster.engine.status.term, cluster.engine.last_applied
@@ -160,8 +165,8 @@ class Admission:
         """
         now = self._cluster.clock.time()
         if not request.token:
-            expires_at, secret = self._challenges.pop(request.server_id, (0.0, b""))
-            if expires_at <= self._cluster.clock.monotonic():
+            expires_at, secret, root_key_hash = self._challenges.pop(request.server_id, (0.0, b"", b""))
+            if expires_at <= self._cluster.clock.monotonic() or root_key_hash != self._root_key_hash:
                 raise InvalidRequest(f"no expected answer for the server id provided: {request.server_id[:64]}")
             return secret, {}
         key = JOIN_TOKEN_PREFIX + request.token
@@ -178,6 +183,14 @@ class Admission:
         key = await self._cluster.read(SHAMIR_KEY)
         assert key is not None
         return ShamirSeal(key)
+
+
+async def create_join_token(view: View, expires_at: float, entity_ids: Iterable[str] = ()) -> str:
+    """Store and return a single-use join token, which is revoked with the credentials of each of the entities."""
+    name, secret = os.urandom(proof.TOKEN_ID_BYTES), os.urandom(proof.SECRET_BYTES)
+    entry = orjson.dumps({"secret": proof.encode(secret), "ends": expires_at})
+    await store_join_token(view, name.hex(), entry, entity_ids)
+    return proof.format_token(name, secret)
 
 
 def _parse_public_key(text: str) -> ec.EllipticCurvePublicKey:

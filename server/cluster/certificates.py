@@ -22,6 +22,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -43,6 +44,7 @@ RENEW_BEFORE_SECONDS = CERT_TTL_SECONDS / 3
 MAX_CLOCK_SKEW = timedelta(hours=1)
 """How far certificates are backdated. A node that joins with a larger clock skew logs a warning."""
 _X509_V_FLAG_NO_CHECK_TIME = 0x200000  # the ssl module has no name for this flag of OpenSSL
+_LOCKDOWN_LABEL = b"Created by a lockdown\n"  # PEM parsers skip such text (RFC 7468 section 2)
 _NO_EXPIRY = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
@@ -81,6 +83,7 @@ class ClusterCa:
     _certificate: x509.Certificate
     _cross_signed: x509.Certificate | None = None
     _previous: x509.Certificate | None = None
+    is_from_lockdown: bool = False  # so the key of the previous CA has leaked
 
     @classmethod
     def generate(cls, now: float) -> Self:
@@ -109,11 +112,12 @@ class ClusterCa:
 
     def without_previous(self) -> Self:
         """Return this CA without the previous one, which ends the trust in it."""
-        return type(self)(self._key, self._certificate)
+        return type(self)(self._key, self._certificate, is_from_lockdown=self.is_from_lockdown)
 
     def dump(self) -> bytes:
         """Serialize the private key and the certificates as PEM."""
-        return key_pem(self._key) + _pem(self._certificate, self._cross_signed, self._previous)
+        label = _LOCKDOWN_LABEL if self.is_from_lockdown else b""
+        return label + key_pem(self._key) + _pem(self._certificate, self._cross_signed, self._previous)
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -121,7 +125,9 @@ class ClusterCa:
         key = serialization.load_pem_private_key(raw, None)
         if not isinstance(key, ec.EllipticCurvePrivateKey):
             raise StoreError("the cluster CA has an unsupported key type")
-        return cls(key, *x509.load_pem_x509_certificates(raw))
+        own, *others = x509.load_pem_x509_certificates(raw)
+        cross_signed, previous = others or (None, None)
+        return cls(key, own, cross_signed, previous, raw.startswith(_LOCKDOWN_LABEL))
 
     @property
     def pem(self) -> bytes:
@@ -150,7 +156,13 @@ class ClusterCa:
         return fingerprints
 
     def issue(
-        self, node: str, key: ec.EllipticCurvePublicKey, now: float, ttl: float = CERT_TTL_SECONDS, admission: str = ""
+        self,
+        node: str,
+        key: ec.EllipticCurvePublicKey,
+        now: float,
+        ttl: float = CERT_TTL_SECONDS,
+        admission: str = "",
+        disk_id: str = "",
     ) -> bytes:
         """Issue a node certificate that is valid for ``ttl`` seconds from the Unix time ``now``.
 
@@ -160,6 +172,8 @@ class ClusterCa:
         attributes = [x509.NameAttribute(NameOID.COMMON_NAME, node)]
         if admission:
             attributes.append(x509.NameAttribute(NameOID.SERIAL_NUMBER, admission))
+        if disk_id:
+            attributes.append(x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, disk_id))
         name = x509.Name(attributes)
         not_after = datetime.fromtimestamp(now + ttl, UTC)
         names = x509.SubjectAlternativeName([x509.DNSName(node)])
@@ -169,9 +183,17 @@ class ClusterCa:
         )
         return _pem(issued, self._cross_signed)
 
-    def issue_credentials(self, node: str, now: float) -> Credentials:
+    def issue_credentials(self, node: str, now: float, disk_id: str = "") -> Credentials:
         key = new_key()
-        return Credentials.from_pem(key, self.issue(node, key.public_key(), now), self.pem)
+        return Credentials.from_pem(key, self.issue(node, key.public_key(), now, disk_id=disk_id), self.pem)
+
+    def has_issued(self, der: bytes) -> bool:
+        """Return whether a certificate is from this CA, rather than from the previous one."""
+        try:
+            x509.load_der_x509_certificate(der).verify_directly_issued_by(self._certificate)
+        except (ValueError, InvalidSignature):
+            return False
+        return True
 
 
 class TlsContexts:
@@ -208,6 +230,12 @@ class TlsContexts:
             context.load_verify_locations(cadata=credentials.ca_pem.decode())
             load_certificate_chain(context, key + credentials.certificate, password)
         return server, clients
+
+
+def peer_certificate(transport: asyncio.BaseTransport) -> bytes:
+    """Return the peer's certificate as DER. The connection must still be open."""
+    der: bytes = transport.get_extra_info("ssl_object").getpeercert(binary_form=True)
+    return der
 
 
 def get_admission_id(certificate: Mapping[str, Any]) -> str:

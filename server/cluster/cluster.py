@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import replace
+from functools import partial
+from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
@@ -24,20 +26,21 @@ from ..seal.unseal import SealCore
 from .addresses import MemberAddresses
 from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
-from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials
+from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials, peer_certificate
 from .cluster_metrics import ClusterMetrics
+from .disk_id import load_disk_id
 from .healing import Healer
 from .joining import Joiner
 from .key_erasure import KeyErasure
 from .local_node import MemberRecord
-from .node import HANDOVER_FIELD, ClusterNode
+from .member_reports import DISK_ID_FIELD, SEALED_FIELD, MemberReports
+from .node import ClusterNode
 from .peer_unseal import PeerUnseal, delete_peer_credentials
-from .port import HELLO
-from .rotation import CaRotation
+from .port import HELLO, CallbackProtocol
+from .rotation import LEAKED_CA_WARNING, CaRotation
 from .store import ClusterStore
 
 _TICK_SECONDS = 1.0
-_HANDOVER_KEY_TIMEOUT_SECONDS = 3.0
 _NO_QUORUM_WARNING_TICKS = 10  # when a cluster starts, its nodes need a moment to find each other
 
 
@@ -47,6 +50,9 @@ class Cluster(ClusterNode):
     def __init__(self, store: ClusterStore, config: ServerConfig, clock: Clock) -> None:
         super().__init__(store.node, store.driver, store.tls, config, clock)
         self.store = store
+        self.disk_id = ""
+        """Known once this node has joined or was unsealed."""
+        self.reports = MemberReports(self)
         self.port.protocols[ALPN] = store.transport.protocol
         self._addresses = MemberAddresses(self)
         self.autopilot = Autopilot(self, self._addresses)
@@ -59,7 +65,7 @@ class Cluster(ClusterNode):
         self.state_changed = asyncio.Event()
         """Set whenever other nodes have changed the state."""
         self._barrier: Barrier | None = None
-        self._handover_keys: dict[str, bytes | None] = {}
+        self._handover_tasks = tasks.Group()  # unlike ``_tasks``, these run while the node is sealed
         self._key_erasure = KeyErasure(store)
         self._ticks_without_quorum = 0  # consecutive ticks without a quorum of reachable voters
         self._renew_lock = asyncio.Lock()  # so that the certificate from the newest CA stays in use
@@ -108,37 +114,49 @@ class Cluster(ClusterNode):
     async def step_down(self) -> None:
         """Transfer leadership if this node is the leader and there are other voters. Raises MembershipRefused."""
         if self.engine.is_leader and len(self.engine.status.configuration.voters) > 1:
-            await self.engine.transfer_leadership()
+            await self.engine.transfer_leadership(self.reports.unsealed_successor() if self.reports.sealed else None)
+
+    async def _hand_over_while_sealed(self, term: int) -> None:
+        """Transfer the leadership of ``term`` as soon as an unsealed voter can take it.
+
+        A sealed node must be able to win an election, because it may be the only one with the latest entries.
+        """
+        while self._seal.sealed and self.engine.is_leader and self.engine.status.term == term:
+            with contextlib.suppress(CaveauError):
+                await self.reports.fetch(self.engine.status.connected)
+                if self._seal.sealed and (successor := self.reports.unsealed_successor()):
+                    await self.engine.transfer_leadership(successor)
+            await asyncio.sleep(_TICK_SECONDS)
+
+    async def record_own_disk_id(self) -> None:
+        """Add this leader's disk ID to the configuration, unless it is there. Raises CaveauError."""
+        member = self.engine.status.configuration.find(self.node)
+        if member is not None and self.disk_id and member.disk_id != self.disk_id:
+            await self.engine.record_disk_id(member, self.disk_id)
+
+    def _reported_state(self) -> dict[str, Any]:
+        return super()._reported_state() | {SEALED_FIELD: self._seal.sealed, DISK_ID_FIELD: self.disk_id}
+
+    async def fetch_certificate(self, server: Server) -> bytes:
+        """Return the DER certificate that a member presents on a new connection. Raises OSError."""
+        presented: list[bytes] = []
+        protocol = partial(CallbackProtocol, lambda transport: presented.append(peer_certificate(transport)))
+        connection, _ = await self.connect(server, HELLO, protocol)
+        connection.abort()
+        return presented[0]
 
     # Replacing the root key
 
     async def handover_keys(self) -> Mapping[str, bytes | None]:
-        await self._fetch_handover_keys({server.id for server in await self.members()} - {self.node})
-        return dict(self._handover_keys)
-
-    async def _fetch_handover_keys(self, nodes: Collection[str]) -> set[str]:
-        """Update the keys of ``nodes``, forget those of removed nodes, and return the nodes that have responded."""
-        responded = set()
-
-        async def fetch(server: Server) -> None:
-            with contextlib.suppress(OSError, ValueError):
-                key = (await self.fetch_json(server, HELLO, _HANDOVER_KEY_TIMEOUT_SECONDS)).get(HANDOVER_FIELD)
-                self._handover_keys[server.id] = None if key is None else bytes.fromhex(key)
-                responded.add(server.id)
-
-        await asyncio.gather(*[fetch(server) for server in await self.members() if server.id in nodes])
-        configuration = self.engine.status.configuration
-        self._handover_keys = {node: key for node, key in self._handover_keys.items() if configuration.find(node)}
-        return responded
+        return await self.reports.handover_keys()
 
     async def _key_maintenance_loop(self) -> None:
-        """Fetch the handover key of each node that connects, and erase replaced keys from this node's logs."""
-        job, known = self._problems.job("cluster", "keys"), set[str]()
+        """Fetch the report of each node that connects, and erase replaced keys from this node's logs."""
+        job = self._problems.job("cluster", "keys")
         while True:
             await asyncio.sleep(_TICK_SECONDS)
             with job.attempt("the replaced root key could not be removed from the Raft log yet"):
-                connected = set(self.engine.status.connected)
-                known = (known & connected) | await self._fetch_handover_keys(connected - known)
+                await self.reports.refresh()
                 await self._key_erasure.run_if_due(self._require_barrier())
 
     # Stored data
@@ -161,7 +179,12 @@ class Cluster(ClusterNode):
         )
 
     async def issue_certificate(
-        self, node: str, key: ec.EllipticCurvePublicKey, ttl: float = CERT_TTL_SECONDS, admission: str = ""
+        self,
+        node: str,
+        key: ec.EllipticCurvePublicKey,
+        ttl: float = CERT_TTL_SECONDS,
+        admission: str = "",
+        disk_id: str = "",
     ) -> tuple[bytes, bytes]:
         """Issue a node certificate that is valid for ``ttl`` seconds, and return it with the CA certificates, both as
         PEM.
@@ -169,7 +192,7 @@ class Cluster(ClusterNode):
         For ``admission``, see ``MemberRecord``. Raises Sealed.
         """
         ca = self.rotation.ca
-        return await asyncio.to_thread(ca.issue, node, key, self.clock.time(), ttl, admission), ca.pem
+        return await asyncio.to_thread(ca.issue, node, key, self.clock.time(), ttl, admission, disk_id), ca.pem
 
     @property
     def root_key(self) -> bytes:
@@ -223,6 +246,7 @@ class Cluster(ClusterNode):
         """
         await self.joining.close()
         await self.healer.close()
+        await tasks.cancel_and_wait(*self._handover_tasks)
         if self.peer_unseal is not None:
             await self.peer_unseal.close()
         await super().close()
@@ -237,6 +261,9 @@ class Cluster(ClusterNode):
         if status.removed:
             raise Unavailable(status.failure)
         self._barrier = barrier
+        if not self.disk_id:
+            recorded = member.disk_id if (member := status.configuration.find(self.node)) else ""
+            self.disk_id = await asyncio.to_thread(load_disk_id, self.store.settings.path, recorded)
         self.healer.local.post_unseal()
         await self.rotation.open()
         await self.renew_certificate()
@@ -275,9 +302,14 @@ class Cluster(ClusterNode):
         enabled.
         """
         async with self._renew_lock:
+            ca, previous = self.rotation.ca, self.tls.credentials
             await self.set_credentials(
-                await asyncio.to_thread(self.rotation.ca.issue_credentials, self.node, self.clock.time())
+                await asyncio.to_thread(ca.issue_credentials, self.node, self.clock.time(), self.disk_id)
             )
+            if ca.is_from_lockdown and not ca.has_previous and previous is not None and previous.ca_pem != ca.pem:
+                # Any open connection may have been authenticated with the leaked CA.
+                self.port.abort_handshakes()
+                self.store.transport.reconnect_all()
             if self.peer_unseal is not None:
                 await self.peer_unseal.save_credentials()
 
@@ -317,10 +349,15 @@ class Cluster(ClusterNode):
         members' addresses, run autopilot and collect metrics.
         """
         self._warn_if_no_quorum()
-        if await self.rotation.reload_if_changed() or self.is_renewal_due():
+        await self.rotation.run_maintenance()
+        if self.rotation.is_lockdown_overdue:
+            self._problems.report("cluster", "lockdown", LEAKED_CA_WARNING)
+        else:
+            self._problems.clear("cluster", "lockdown")
+        if self.is_renewal_due():
             await self.renew_certificate()
         if self.engine.is_leader:
-            await self.rotation.run_maintenance()
+            await self.reports.record_disk_ids()
             await self._addresses.update()
             await self.autopilot.tick()
             self._problems.replace("cluster_member", self.autopilot.failures())
@@ -341,9 +378,11 @@ class Cluster(ClusterNode):
     # Events from the engine
 
     def on_leader_ready(self, term: int) -> None:
-        """Record the time at which this node became the leader, and reset autopilot."""
+        """Record the time at which this node became the leader, reset autopilot, and hand over if it is sealed."""
         super().on_leader_ready(term)
         self.autopilot.reset()
+        if not self.engine.is_sole_voter and self._seal.sealed:
+            self._handover_tasks.spawn(self._hand_over_while_sealed(term))
 
     def on_follower(self, term: int, leader: Server | None) -> None:
         """Mark this node as not active. If it was the leader, record how long it led in the metrics."""

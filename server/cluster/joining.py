@@ -33,6 +33,7 @@ from ..seal.shares import ShareConfig
 from ..seal.unseal import PendingJoin, SealCore
 from . import proof
 from .certificates import MAX_CLOCK_SKEW, Credentials
+from .disk_id import derive_disk_id, save_disk_id
 from .local_node import LocalNode
 from .proof import JoinRequest
 from .settings import JoinTarget
@@ -42,6 +43,7 @@ _log = logging.getLogger(__name__)
 _RETRY_INTERVAL_SECONDS = 2.0
 _MAX_RESPONSE_BYTES = 64 << 10
 _REQUEST_TIMEOUT_SECONDS = 15.0
+_CONTACT_TIMEOUT_SECONDS = 15.0
 
 _Unsealer = Callable[[SealCore], Awaitable[object]]
 
@@ -112,7 +114,7 @@ class Joiner:
         key = new_key()
         form = serialization.PublicFormat.SubjectPublicKeyInfo
         public = proof.encode(key.public_key().public_bytes(serialization.Encoding.DER, form))
-        unproven = JoinRequest(cluster.node, cluster.address, non_voter, public, "", token)
+        unproven = JoinRequest(cluster.node, cluster.address, non_voter, public, "", token, keeps_disk_id=True)
         body = stored_fields(unproven) | {"answer": proof.prove(secret, "node", *unproven.claims)}
         response = await client.call("bootstrap/answer", body)
         certificate, ca_pem = str(response.get("certificate")), str(response.get("authority"))
@@ -130,12 +132,31 @@ class Joiner:
         if isinstance(term, int) and isinstance(index, int):  # releases up to 0.6.0 send no term
             proof.verify(str(response.get("term_proof")), secret, "cluster", cluster.node, term, index)
             cluster.engine.on_admitted(term, index)
+        disk_id, directory = derive_disk_id(public), cluster.store.settings.path
+        try:
+            await asyncio.to_thread(save_disk_id, directory, disk_id)
+        except OSError as error:
+            raise StoreError(f"{directory}: {error.strerror}") from None
+        cluster.disk_id = disk_id
         await cluster.set_credentials(credentials)
         await cluster.start_networking()
         self.admitted = True
         if isinstance(index, int):
             self._admission_index = index
         _log.info("node %s joined the cluster at %s and is waiting for its data", cluster.node, client.url)
+        self._tasks.spawn(self._report_missing_contact())
+
+    async def _report_missing_contact(self) -> None:
+        """Report a problem while no member has connected. A new node knows no addresses, so it can only wait."""
+        cluster, job = self._cluster, self._seal.problems.job("cluster", "address")
+        await asyncio.sleep(_CONTACT_TIMEOUT_SECONDS)
+        while not (cluster.engine.status.connected or cluster.engine.status.configuration.servers):
+            job.fail(
+                f"this node has joined a cluster, but no member has reached it at {cluster.address}: check its "
+                "cluster_addr, the listener's cluster_address and the firewall"
+            )
+            await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
+        job.clear()
 
     def unseal_when_replicated(self, unsealer: _Unsealer) -> None:
         """Start a background task that calls ``unsealer`` to unseal the server once the cluster's data has been
@@ -170,6 +191,7 @@ class Joiner:
             await state_changed.wait()
             state_changed.clear()
         self._seal.pending_join = None
+        self._seal.accepts_shares.set()
 
     async def _fetch_challenge(self, client: JoinClient) -> tuple[bytes, Mapping[str, Any]]:
         """Request a challenge, and return its ciphertext and the cluster's seal configuration."""
@@ -186,6 +208,7 @@ class Joiner:
         if target.join_token:
             name, secret = proof.parse_token(target.join_token)
             await self._request_admission(client, secret, non_voter, name)
+            seal.accepts_shares.clear()
             self.unseal_when_replicated(lambda seal: seal.auto_unseal())
             return
         challenge, config = await self._fetch_challenge(client)

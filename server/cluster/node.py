@@ -27,7 +27,7 @@ from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...storage import handover
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, NotLeader, Server
-from ...storage.raft.transport.tls import node_id_of, set_tcp_user_timeout
+from ...storage.raft.transport.tls import disk_id_of, node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
 from ..http.response import Handle
 from ..seal.unseal import SealCore
@@ -147,11 +147,12 @@ class ClusterNode(Listener):
 
     def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         """Return the member at the other end of a connection to the cluster port, or None if it has been removed."""
+        certificate = transport.get_extra_info("peercert") or {}
         try:
-            node = self.identify(transport.get_extra_info("peercert") or {})
+            member = self.engine.status.configuration.find(self.identify(certificate))
         except ValueError:
             return None
-        return self.engine.status.configuration.find(node)
+        return member if member is not None and member.accepts_disk(disk_id_of(certificate)) else None
 
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
@@ -178,7 +179,8 @@ class ClusterNode(Listener):
         async with asyncio.timeout(_CONNECT_TIMEOUT_SECONDS):
             transport, instance = await connect_tls(protocol, host, port, self.tls.client(name))
         set_tcp_user_timeout(transport)
-        if node_id_of(transport.get_extra_info("peercert")) != server.id:
+        certificate = transport.get_extra_info("peercert")
+        if node_id_of(certificate) != server.id or not server.accepts_disk(disk_id_of(certificate)):
             transport.abort()
             raise ConnectionError(f"the node at {server.address} is not {server.id}")
         return transport, instance
@@ -200,13 +202,15 @@ class ClusterNode(Listener):
     def _public_handover_key(self) -> str:
         return handover.public_key(self._seal.barrier.handover_key).hex()
 
-    def _send_node_info(self, transport: asyncio.Transport) -> None:
-        state = {
+    def _reported_state(self) -> dict[str, Any]:
+        return {
             _TIME_FIELD: self.clock.time(),
             _PROBLEMS_FIELD: self.notified_problems(),
             HANDOVER_FIELD: self._public_handover_key,
         }
-        transport.write(to_stored(stored_fields(self.node_info()) | state))
+
+    def _send_node_info(self, transport: asyncio.Transport) -> None:
+        transport.write(to_stored(stored_fields(self.node_info()) | self._reported_state()))
         transport.close()
 
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:

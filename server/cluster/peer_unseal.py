@@ -11,7 +11,6 @@ node is removed.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
 from base64 import b64decode, b64encode
 from collections.abc import Awaitable, Callable
@@ -29,9 +28,10 @@ from ...framework.host.files import write_private
 from ...framework.tls.certificates import key_pem, new_key
 from ...storage.raft.interface import Server
 from ..seal.unseal import SealCore
-from .certificates import Credentials, get_admission_id
+from .certificates import Credentials, get_admission_id, peer_certificate
 from .local_node import LocalNode
 from .port import UNSEAL_ALPN, CallbackProtocol
+from .rotation import is_from_leaked_ca
 
 _log = logging.getLogger(__name__)
 
@@ -95,14 +95,8 @@ class PeerUnseal:
         """Request the root key from the other members, with retries, until this node is unsealed."""
 
         async def attempt() -> None:
-            if not self._seal.sealed:
-                return
-            try:
+            if self._seal.sealed:
                 await self._unseal_from_any_member()
-            except CaveauError:
-                with contextlib.suppress(CaveauError):
-                    await self._cluster.step_down()  # an unsealed node should be the leader
-                raise
 
         await tasks.retry_until_success(
             attempt,
@@ -146,7 +140,7 @@ class PeerUnseal:
         self.outdated = False
         admission = (await self._cluster.read_member_record(node)).admission
         certificate, ca_pem = await self._cluster.issue_certificate(
-            node, key.public_key(), PEER_CERT_TTL_SECONDS, admission
+            node, key.public_key(), PEER_CERT_TTL_SECONDS, admission, self._cluster.disk_id
         )
         pem = key_pem(key)
         content = {"key": pem.decode(), "certificate": certificate.decode(), "authority": ca_pem.decode()}
@@ -168,19 +162,19 @@ class PeerUnseal:
         )
 
     def _on_request(self, transport: asyncio.Transport) -> None:
-        self._response_tasks.spawn(self._respond(transport), "open another member")
+        self._response_tasks.spawn(self._respond(transport, peer_certificate(transport)), "open another member")
 
-    async def _respond(self, transport: asyncio.Transport) -> None:
+    async def _respond(self, transport: asyncio.Transport, certificate: bytes) -> None:
         """Send the root key, or the reason for denying it, and close the connection."""
         try:
-            root_key = await self._release_root_key(transport)
+            root_key = await self._release_root_key(transport, certificate)
             transport.write(orjson.dumps({"root_key": b64encode(root_key).decode()}))
         except CaveauError as error:
             transport.write(orjson.dumps({"refused": str(error)}))
         finally:
             transport.close()
 
-    async def _release_root_key(self, transport: asyncio.Transport) -> bytes:
+    async def _release_root_key(self, transport: asyncio.Transport, certificate: bytes) -> bytes:
         """Verify that the peer is a current member, write the audit entry, and return the root key. Raises CaveauError
         otherwise.
         """
@@ -191,13 +185,19 @@ class PeerUnseal:
         if member is None or await self._is_replaced(member.id, transport):
             _log.warning("denied a peer unseal request from a node that is not a member of this cluster")
             raise PeerUnsealDenied("this node is not a member of the cluster")
-        await self._audit_unseal(member.id)
+        # A lockdown stores its root key and its CA together, so the CA that is read afterwards is at least as new.
         root_key = self._seal.barrier.keyring.root_key
+        if await is_from_leaked_ca(self._cluster, certificate):
+            raise PeerUnsealDenied("this node's certificate is from before a lockdown: unseal it with the new keys")
+        await self._audit_unseal(member.id)
         _log.warning("unsealed peer %s after its restart", member.id)
         return root_key
 
     async def _is_replaced(self, node: str, transport: asyncio.Transport) -> bool:
-        """Return whether the peer's certificate belongs to a removed node whose ID another node has reused since."""
+        """Return whether the peer's certificate belongs to a removed node whose ID another node has reused since.
+
+        A ``peer.json`` from release 0.7.0 has no disk ID by which ``find_member`` could tell.
+        """
         return (
             get_admission_id(transport.get_extra_info("peercert"))
             != (await self._cluster.read_member_record(node)).admission

@@ -105,6 +105,11 @@ class ClusterPort:
         for listening in self._sockets:
             asyncio.get_running_loop().remove_reader(listening)
 
+    def abort_handshakes(self) -> None:
+        """Drop the connections that an earlier context is still verifying."""
+        for handshake in self._handshakes:
+            handshake.cancel()
+
     def close(self) -> None:
         """Stop accepting connections, and close the listening sockets."""
         self.pause()

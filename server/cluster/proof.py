@@ -34,6 +34,7 @@ class JoinRequest(Settings):
     public_key: Annotated[str, Field("Public key for the node's certificate, as base64-encoded DER.")] = ""
     answer: Annotated[str, Field("Base64-encoded proof that the node knows the challenge or the join token.")] = ""
     token: Annotated[str, Field("Name of the node's join token. Omitted when responding to a challenge.")] = ""
+    keeps_disk_id: Annotated[bool, Field("If true, the node stores the disk ID of this admission.")] = False
 
     @property
     def claims(self) -> tuple[str | bool, ...]:

@@ -24,6 +24,7 @@ from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import UNKNOWN_LOGIN, login_key
+from ..access.tokens.join_tokens import JOIN_TOKEN_PREFIX, revoke_join_tokens
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from .issued_join_codes import IssuedJoinCodes
@@ -240,6 +241,11 @@ class CredentialRevoker:
         for entity_id in {*r.entity_ids, *r.entity.merged}:
             await IssuedJoinCodes(self._namespace, entity_id, self._tokens).revoke(root_view(r.req))
 
+    async def _revoke_join_tokens(self, r: Revocation) -> None:
+        assert r.req is not None
+        for entity_id in {*r.entity_ids, *r.entity.merged}:
+            await revoke_join_tokens(root_view(r.req), entity_id)
+
     async def _remove_factors(self, r: Revocation) -> None:
         assert r.req is not None
         await remove_factors(self._identity, r.req, r.entity.id)
@@ -365,6 +371,13 @@ KINDS: Final = (
         revoked_by={*_THEFT, *_DELETION, Event.DISABLED},
         revoke=CredentialRevoker._revoke_join_codes,
         invalid_after={Event.REPAIRED},
+    ),
+    Kind(
+        "Unused Raft join token that the user issued",
+        "A user with `sudo` on `sys/storage/raft/join-token`",
+        revoked_by={*_THEFT, *_DELETION, Event.DISABLED, Event.REPAIRED},
+        revoke=CredentialRevoker._revoke_join_tokens,
+        revoke_all=lambda store, tokens, prefixes: delete_prefix(store, JOIN_TOKEN_PREFIX),
     ),
     Kind(
         "Passkey in place of a password",

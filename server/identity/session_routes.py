@@ -101,7 +101,9 @@ class SessionRoutes(RouteGroup):
                 await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
             remaining: dict[str, object] = {"batch_tokens_kept": True} if revoked.has_batch else {}
             if not is_own:
-                remaining["notice"] = f"{UNTRACKED_NOTICE} Its webhooks, invitations and join codes stay valid too."
+                remaining["notice"] = (
+                    f"{UNTRACKED_NOTICE} Its webhooks, invitations, join codes and join tokens stay valid too."
+                )
             return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=revoked.warnings)
         scopes = await self.sessions.scopes(self.identity.view(req), entity, mounts)
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)

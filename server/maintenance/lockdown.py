@@ -10,6 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import nullcontext
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -17,13 +18,13 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.toolkit.intact_reads import get_intact
-from ...storage.prefix_deletion import delete_prefix
 from ..mounts.layout import ROOT
 from ..seal.rekey import Rekey
 from ..seal.shares import ShareConfig
 from ..seal.unseal import SealCore
 
 if TYPE_CHECKING:
+    from ..cluster.rotation import CaRotation
     from ..namespaces.namespaces import Namespaces
 
 _log = logging.getLogger(__name__)
@@ -40,6 +41,7 @@ class Lockdown:
     _rekey: Rekey
     _suspend: Callable[[], Awaitable[None]]
     _resume: Callable[[], Awaitable[None]]
+    _raft_ca: CaRotation | None  # With PostgreSQL, the CA is derived from the root key.
 
     async def start(self, shares: Sequence[str], config: ShareConfig, root_token_hash: str) -> dict[str, Any]:
         """Authorize a rekey with the current ``shares``, and return the new ones. Their verification completes it.
@@ -64,9 +66,9 @@ class Lockdown:
     async def _switch(self, config: ShareConfig, root_token_hash: str, secret: bytes) -> list[str]:
         await self._suspend()  # so that nobody can create tokens faster than they are revoked
         try:
-            return await self._seal.root_key.replace_with_shares(
-                secret, config, {PENDING_KEY: root_token_hash.encode()}
-            )
+            entries = {PENDING_KEY: root_token_hash.encode()}
+            async with self._raft_ca.replacing_leaked_ca() if self._raft_ca else nullcontext({}) as ca_entries:
+                await self._seal.root_key.replace_with_shares(secret, config, entries | ca_entries)
         finally:
             self._seal.cancel_operations()
             try:
@@ -74,6 +76,7 @@ class Lockdown:
             except BaseException:
                 await self._seal.close_barrier()
                 raise
+        return await self._raft_ca.retire_leaked_ca() if self._raft_ca else []
 
 
 async def finish_lockdown(namespaces: Namespaces) -> None:
@@ -84,7 +87,6 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
     from ..access.leases.lease import LOCKDOWN_TIME_KEY
     from ..access.leases.revocations import PREFIX_LEASES_KIND
     from ..access.tokens.entry import ROOT_PATH, TokenEntry
-    from ..cluster.admission import JOIN_TOKEN_PREFIX
     from ..identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
 
     async def revoke_leases(txn: View) -> None:
@@ -101,7 +103,6 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
         tokens.adopt(txn, entry._replace(key=token_hash.decode()))
         txn.delete(PENDING_KEY)
 
-    await delete_prefix(store, JOIN_TOKEN_PREFIX)
     await store.run(revoke_leases)
     await revoke_after_repair(store, tokens)
     await store.run(add_root_token)  # last, so that a working root token proves that the lockdown is complete

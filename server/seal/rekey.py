@@ -159,6 +159,11 @@ class Rekey:
             self._operation = operation
             return await self._issue_shares(operation)
 
+    @property
+    def is_lockdown(self) -> bool:
+        """Whether the operation in progress is from ``start_with_shares``."""
+        return self._operation is not None and self._operation.activate is not None
+
     def cancel(self) -> None:
         self._operation = None
 
@@ -305,9 +310,9 @@ class Rekey:
         if operation.activate is not None:
             warnings = await operation.activate(operation.secret)
         elif self._without_shares:
-            warnings = await core.root_key.replace()
+            await core.root_key.replace()
         elif self._kind == "barrier":
-            warnings = await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
+            await core.root_key.replace_seal_key(operation.secret, operation.config, entries)
         else:
             if core.root_key.on_unseal_key is not None:
                 await core.root_key.on_unseal_key(operation.secret)

@@ -215,24 +215,25 @@ class RootKey:
 
     # Replacing the root key, while the barrier is unsealed
 
-    async def replace(self) -> list[str]:
-        """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid. Returns warnings."""
+    async def replace(self) -> None:
+        """Replace the root key, as for ``sys/rotate/root``. Key shares stay valid."""
         config = await self.config()
         assert config is not None, "an open server is initialized"
         if self.uses_shamir:
             # The old keyring decrypts the unseal key, which stays the same, so its holder cannot be locked out.
-            return await self.replace_seal_key(await self._seal_key(), config, {}, locks_out=False)
+            await self.replace_seal_key(await self._seal_key(), config, {}, locks_out=False)
+            return
         root_key, recovery = os.urandom(KEY_SIZE), await self._physical.get(RECOVERY_KEY)
         raw = {STORED_ROOT: await self.seal.wrap(root_key), SEAL_CONFIG: self.dump_config(config)}
         if recovery is not None:
             raw[RECOVERY_KEY] = await self.wrap_recovery_key(await self._unwrap_recovery_key(recovery))
-        return await self._store(root_key, raw, {})
+        await self._store(root_key, raw, {})
 
     async def replace_seal_key(
         self, seal_key: bytes, config: ShareConfig, entries: Mapping[str, bytes], *, locks_out: bool = True
-    ) -> list[str]:
+    ) -> None:
         """Replace the unseal key and the root key, so that neither old shares nor an old root key can open data that is
-        stored from now on. ``entries`` (plaintext) are stored with them. Returns warnings."""
+        stored from now on. ``entries`` (plaintext) are stored with them."""
         if self.on_unseal_key is not None:
             await self.on_unseal_key(seal_key)
         root_key = os.urandom(KEY_SIZE)
@@ -240,17 +241,18 @@ class RootKey:
             STORED_ROOT: await ShamirSeal(seal_key).wrap(root_key),
             SEAL_CONFIG: self.dump_config(config),
         }
-        return await self._store(root_key, raw, {**entries, SHAMIR_KEY: seal_key}, locks_out=locks_out)
+        await self._store(root_key, raw, {**entries, SHAMIR_KEY: seal_key}, locks_out=locks_out)
 
-    async def replace_with_shares(self, secret: bytes, config: ShareConfig, entries: Mapping[str, bytes]) -> list[str]:
+    async def replace_with_shares(self, secret: bytes, config: ShareConfig, entries: Mapping[str, bytes]) -> None:
         """Like ``replace_seal_key``, but for any seal. With auto-unseal, ``secret`` is the new recovery key."""
         if self.uses_shamir:
-            return await self.replace_seal_key(secret, config, entries)
+            await self.replace_seal_key(secret, config, entries)
+            return
         root_key = os.urandom(KEY_SIZE)
         raw = {STORED_ROOT: await self.seal.wrap(root_key), RECOVERY_KEY: await self.wrap_recovery_key(secret)}
         if self.on_unseal_key is not None:
             await self.on_unseal_key(secret)
-        return await self._store(root_key, raw | {SEAL_CONFIG: self.dump_config(config)}, entries)
+        await self._store(root_key, raw | {SEAL_CONFIG: self.dump_config(config)}, entries)
 
     async def migrate(self, secret: bytes) -> None:
         """Migrate to the configured seal, if another one still wraps the root key. ``secret`` is the combined shares.
@@ -274,20 +276,16 @@ class RootKey:
 
     async def _store(
         self, root_key: bytes, raw: Batch, entries: Mapping[str, bytes], *, locks_out: bool = True
-    ) -> list[str]:
-        """Commit a new root key, and return warnings. With ``locks_out``, the old keys cannot decrypt later writes."""
+    ) -> None:
+        """Commit a new root key. With ``locks_out``, the old keys cannot decrypt later writes."""
         keys = await self.handover_keys() if self.handover_keys is not None else {}
-        outdated_nodes = sorted(node for node, key in keys.items() if key is None)
-        rotate_at = self._clock.time() if locks_out and not outdated_nodes else None
+        if outdated_nodes := sorted(node for node, key in keys.items() if key is None):
+            raise InvalidRequest(
+                "the keys were not replaced, because these nodes run Caveau 0.5.0 or earlier: "
+                f"{', '.join(outdated_nodes)}. Upgrade or remove them first"
+            )
+        rotate_at = self._clock.time() if locks_out else None
         await self._barrier.rekey(root_key, raw, entries, standbys=[*filter(None, keys.values())], rotate_at=rotate_at)
-        if not (locks_out and outdated_nodes):
-            return []
-        warning = (
-            "The replaced keys and an earlier snapshot can still decrypt new data, because these nodes run Caveau "
-            f"0.5.0: {', '.join(outdated_nodes)}. Upgrade them, and then run `caveau operator rekey`."
-        )
-        _log.warning("%s", warning)
-        return [warning]
 
     # The recovery key
 

@@ -24,6 +24,7 @@ from .shares import ShareCollector, ShareConfig, decode_share
 
 log = logging.getLogger(__name__)
 _UNSEAL_BACKOFF_SECONDS = 1.0, 60.0  # minimum and maximum backoff between auto-unseal attempts
+_KEYRING_TIMEOUT_SECONDS = 5.0
 _STALE_SHARES_MESSAGE = (
     "the root key was replaced while this node was out of sync: unseal it again, with the cluster's current key shares"
 )
@@ -98,6 +99,8 @@ class SealCore:
         self._cancel_callbacks: list[Callable[[], None]] = []
         self._auto_unseal_task: asyncio.Task[None] | None = None
         self.pending_join: PendingJoin | None = None  # only while the store is empty
+        self.accepts_shares = asyncio.Event()  # cleared from a join with a token until the keyring has arrived
+        self.accepts_shares.set()
         self.initializes_itself = False  # if true, clients may not initialize the server
         self.accepts_snapshot = False  # if true, local clients may still restore a snapshot that the seal decrypts
         self._shared_database = physical if isinstance(physical, SharedDatabase) else None
@@ -159,6 +162,10 @@ class SealCore:
         """
         if not key and not reset:
             raise InvalidRequest("'key' must be specified in request body as JSON, or 'reset' set to true")
+        if not self.accepts_shares.is_set():
+            await tasks.wait_at_most(_KEYRING_TIMEOUT_SECONDS, self.accepts_shares)
+        if not self.accepts_shares.is_set():
+            raise Unavailable("this node has joined a cluster, but has not received its data yet; try again")
         async with self.lock:
             if reset:
                 if not self.sealed:

@@ -21,10 +21,13 @@ from .lockdown_tasks import remaining_tasks
 
 if TYPE_CHECKING:
     from ..audit import Broker
+    from ..cluster.cluster import Cluster
     from ..cluster.node import ClusterNode
+    from ..mounts.mounts import MountInfo
     from ..namespaces.namespaces import Namespaces
 
-_SECRET_FIELDS = frozenset({"key", "keys", "keys_base64", "root_token"})
+_SECRET_FIELDS = {"sys/": {"key", "keys", "keys_base64", "root_token", "token"}, "auth/token/": {"id", "token"}}
+"""By mount, the fields that have the new keys, or the root token when its owner logs in with it or looks it up."""
 _GENERATE_ROOT_PATH = "sys/generate-root/update"
 
 
@@ -38,6 +41,7 @@ class LockdownParams(Params):
 
 class LockdownRoutes(RouteGroup):
     audit: Broker
+    cluster: Cluster | None
     ha: ClusterNode | None
     seal_core: SealCore
     rekey: Rekey
@@ -55,14 +59,16 @@ class LockdownRoutes(RouteGroup):
         """
         if not Subrequests(req).may("update", _GENERATE_ROOT_PATH):
             raise PermissionDenied(f"a lockdown creates a root token, so it requires update on {_GENERATE_ROOT_PATH}")
-        if devices := self._exposing_audit_devices(req):
+        if devices := await self._exposing_audit_devices():
             raise InvalidRequest(
                 f"these audit devices would record the new keys or token in plaintext: {', '.join(devices)}. Disable "
-                "them, or remove the cause, which is log_raw or the audit_non_hmac settings of sys/"
+                "them, or remove the cause, which is log_raw or the audit_non_hmac settings of sys/ or auth/token/"
             )
         target, rekey = ("root", self.rekey) if self.seal_core.uses_shamir else ("recovery", self.rekey_recovery)
         token, config = SERVICE_PREFIX + random_id(), ShareConfig(p.secret_shares, p.secret_threshold)
-        lockdown = Lockdown(self.seal_core, rekey, self.suspend, self.resume)
+        lockdown = Lockdown(
+            self.seal_core, rekey, self.suspend, self.resume, self.cluster.rotation if self.cluster else None
+        )
         started = await lockdown.start(p.keys, config, self.namespaces.tokens.hash(token))
         return {
             **{name: started[name] for name in ("keys", "keys_base64", "verification_nonce")},
@@ -77,23 +83,30 @@ class LockdownRoutes(RouteGroup):
         `other_nodes` has the members of the cluster that would receive the new keys from this node.
         """
         nodes = [node for node in await self.ha.members() if node.id != self.ha.node] if self.ha else []
-        mounts = {
+        return {
+            "tasks": remaining_tasks(await self._all_mounts(), self.seal_core.storage_type),
+            "exposing_audit_devices": await self._exposing_audit_devices(),
+            "other_nodes": [{"node_id": node.id, "address": node.address} for node in nodes],
+        }
+
+    async def _all_mounts(self) -> dict[str, MountInfo]:
+        return {
             namespace.path + mount.point: mount
             for namespace in (ROOT, *self.namespaces.tree.live.values())
             for mount in (await self.namespaces.tenant(namespace)).routing.table.mounts()
         }
-        return {
-            "tasks": remaining_tasks(mounts, self.seal_core.storage_type),
-            "exposing_audit_devices": self._exposing_audit_devices(req),
-            "other_nodes": [{"node_id": node.id, "address": node.address} for node in nodes],
-        }
 
-    def _exposing_audit_devices(self, req: CoreRequest) -> list[str]:
+    async def _exposing_audit_devices(self) -> list[str]:
         """Return the devices that an attacker may have added to learn the new keys. Declared ones are the owner's."""
-        config = req.mount.entry.config
-        unhashed = {*(config.audit_non_hmac_request_keys or ()), *(config.audit_non_hmac_response_keys or ())}
+        exposes_all = any(map(_exposes_secrets, (await self._all_mounts()).values()))
         return [
             path
             for path, device in self.audit.devices.items()
-            if not device.entry.declared and (unhashed & _SECRET_FIELDS or device.formatter.is_raw)
+            if not device.entry.declared and (exposes_all or device.formatter.is_raw)
         ]
+
+
+def _exposes_secrets(mount: MountInfo) -> bool:
+    config = mount.entry.config
+    unhashed = {*(config.audit_non_hmac_request_keys or ()), *(config.audit_non_hmac_response_keys or ())}
+    return not unhashed.isdisjoint(_SECRET_FIELDS.get(mount.point, ()))

@@ -9,9 +9,8 @@ if TYPE_CHECKING:
     from ..mounts.mounts import MountInfo
 
 _RAFT_TASK = (
-    "The cluster's CA lets an attacker pose as a node. Allow only your own nodes to reach the cluster port, and run "
-    "`caveau write -f sys/storage/raft/authority/rotate`. The old CA stays trusted for at least 25 hours. If "
-    "`caveau operator raft list-peers` shows an unknown node by then, remove it and repeat the lockdown."
+    "If `caveau operator raft list-peers` shows an unknown node, remove it and repeat the lockdown. A lockdown "
+    "replaces the cluster's CA, so a node that has missed it must join again with an empty data directory."
 )
 # Ways to log in come first. The keys are mount types, with "auth/" before those of auth methods.
 _MOUNT_TASKS = {
@@ -60,6 +59,6 @@ def remaining_tasks(mounts: Mapping[str, MountInfo], storage_type: str) -> list[
         if kind not in _ENDS_WITH_TOKENS:
             paths.setdefault(kind if kind in _MOUNT_TASKS else table, []).append(path)
     tasks = [{"paths": paths[kind], "task": task} for kind, task in _MOUNT_TASKS.items() if kind in paths]
-    if storage_type == "raft":  # With PostgreSQL, the CA is derived from the root key.
+    if storage_type == "raft":
         tasks.insert(0, {"paths": ["sys/storage/"], "task": _RAFT_TASK})
     return tasks

@@ -11,6 +11,7 @@ from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS, format_duration
+from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..cluster.autopilot import AutopilotSettings, MemberHealth
 from ..cluster.proof import JoinRequest
@@ -110,12 +111,15 @@ class RaftRoutes(RouteGroup):
         """Admit a node that has solved its challenge or presents a join token."""
         return await self.raft.admission.admit(JoinRequest.given(p))
 
-    @update("storage/raft/join-token", sudo=True, writes=False)
+    @update("storage/raft/join-token", sudo=True)
     async def make_join_token(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Create a token that lets one new node join without the unseal keys."""
         if not 0 < p.ttl <= 7 * 86400:
             raise InvalidRequest("ttl must be positive and at most seven days")
-        token = await self.raft.admission.create_join_token(p.ttl)
+        from ..cluster.admission import create_join_token  # only a server with Raft storage should load the driver
+
+        issuers = {req.caller.entity_id, *(entity_id for entity_id, _ in req.caller.creators)} - {""}
+        token = await create_join_token(root_view(req), self.raft.clock.time() + p.ttl, issuers)
         return {"join_token": token, "ttl": p.ttl}
 
     # Members
@@ -212,6 +216,8 @@ class RaftRoutes(RouteGroup):
             info = await raft.fetch_node_info(member.server, again=False) if member.connected else None
             version = info.version if info else ""
             servers[member.server.id] = _format_member_state(member, raft.node, term, version, raft.clock)
+            if member.server.id in raft.reports.sealed:
+                servers[member.server.id]["sealed"] = True
         non_voters = [member.server.id for member in members if not member.server.voter]
         return {
             "healthy": all(member.healthy for member in members),

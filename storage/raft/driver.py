@@ -52,7 +52,6 @@ _QUORUM_TIMEOUT_SECONDS = 5.0
 _QUORUM_POLL_INTERVAL_SECONDS = 0.01
 _PROMOTION_TIMEOUT_SECONDS = 5.0
 _MAX_ACKNOWLEDGEMENT_AGE_SECONDS = 0.05  # a learner can just as well fail while its promotion is in transit
-_MAX_PROMOTION_LAG_ENTRIES = 1000
 
 
 class Driver:
@@ -360,18 +359,19 @@ class Driver:
         """Record the address at which the caller has reached a member."""
         await self._change_configuration(membership.change_address(node_id, address))
 
+    async def record_disk_id(self, member: Server, disk_id: str) -> None:
+        await self._change_configuration(membership.record_disk_id(member, disk_id))
+
     async def promote(self, node_id: str) -> None:
-        """Make a learner a voter, once it has just acknowledged entries and is not far behind. This waits
-        a few seconds, because scripts promote a node that has just joined. An automatic promotion should also wait for
-        ``Peer.caught_up``."""
+        """Make a learner a voter, once it has caught up and has just responded. This waits a few seconds, because
+        scripts promote a node that has just joined."""
         raft, started_at = self._raft, self._clock()
         replication = raft.replication
 
         def is_caught_up(learner: str) -> bool:
             progress = replication.progress[learner]
-            is_near = progress.match_index > max(raft.log.last_index - _MAX_PROMOTION_LAG_ENTRIES, INITIAL_INDEX)
             is_recent = progress.advanced_at >= started_at - _MAX_ACKNOWLEDGEMENT_AGE_SECONDS
-            return is_near and is_recent and learner in replication.connected
+            return replication.is_caught_up(learner) and is_recent and learner in replication.connected
 
         if self.is_leader and node_id in replication.progress and not is_caught_up(node_id):
             raft.send_heartbeats()

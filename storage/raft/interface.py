@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from dataclasses import field
 from enum import StrEnum
 from typing import Protocol
 
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.records import record_class
+from ...framework.stored_record import later_field
 
 
 class Role(StrEnum):
@@ -24,6 +25,21 @@ class Server:
     id: str
     address: str
     voter: bool = True
+    disk_id: str = later_field("", ignorable=True)
+    """Identifies the one data directory that is this member. Release 0.7.0 neither records nor states one."""
+
+    def accepts_disk(self, disk_id: str) -> bool:
+        return disk_id == self.disk_id or not (disk_id and self.disk_id)
+
+
+def peer_name(members: Iterable[Server], node_id: str, disk_id: str) -> str:
+    """Return the name under which Raft knows a peer: its node ID, unless that belongs to another disk in ``members``.
+
+    Raft treats such a disk like any other non-member. It gets no entries and its votes do not count, but it can be a
+    leader that was added after this node's configuration.
+    """
+    is_other_disk = any(server.id == node_id and not server.accepts_disk(disk_id) for server in members)
+    return f"{node_id} (disk {disk_id})" if is_other_disk else node_id
 
 
 @record_class(frozen=True, slots=True)

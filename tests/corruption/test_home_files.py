@@ -32,6 +32,7 @@ FILES = {
     f"{STATE}/data/*.wal": (ZEROED_PAGE, WORKS),
     f"{STATE}/data/state-*.sqlite3": (ZEROED_PAGE, WORKS),
     f"{STATE}/data/certificates/*.pem": (FLIPPED_BIT, WORKS),
+    f"{STATE}/data/disk-id": (FLIPPED_BIT, WORKS),
     f"{STATE}/data/log-base": (FLIPPED_BIT, WORKS),
     f"{STATE}/data/log-end": (FLIPPED_BIT, WORKS),
     f"{STATE}/data/node-id": (FLIPPED_BIT, WORKS),

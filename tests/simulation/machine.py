@@ -36,6 +36,7 @@ class Machine(Process):
         self.context.run(current_machine.set, self)
         self.clock = MachineClock()
         self.is_paused = self.loses_closes = False
+        self.has_crashed = False  # it sends no more data
         self.on_resume: list[Callable[[], object]] = []
 
     def pause(self, *, with_kernel: bool = False) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from contextvars import ContextVar
@@ -16,10 +17,9 @@ from caveau.server.clock.server_clock import ServerClock
 from caveau.server.config import load
 from caveau.server.process import process
 from caveau.tests.server import harness  # noqa: F401 - imports the engines, which reads files
+from caveau.tests.simulation.machine import Machine
 from caveau.tests.support.three import NODE_CONFIG
 from caveau.tests.support.waiting import eventually
-
-from .machine import Machine
 
 _FIRST_PORT = 8200
 _POLL_INTERVAL_SECONDS = 0.2
@@ -53,8 +53,9 @@ class _LogByNode(logging.Handler):
 class Node:
     """One server. ``log`` holds what it has logged since it was last started."""
 
-    def __init__(self, home: Path, port: int, session: aiohttp.ClientSession) -> None:
+    def __init__(self, home: Path, port: int, session: aiohttp.ClientSession, extra_config: str) -> None:
         self.home, self.name, self.log, self.token = home, home.name, "", ""
+        self.url, self.retries_join, self._extra_config = f"http://127.0.0.1:{port}", True, extra_config
         self.machine = Machine()
         self.machine.context.run(_running_node.set, self)
         self._port, self._session = port, session
@@ -64,12 +65,24 @@ class Node:
     def problems(self):
         return self._process.core.problems
 
+    @property
+    def is_running(self) -> bool:
+        return self._process is not None
+
+    @property
+    def is_unsealed(self) -> bool:
+        return self.is_running and self._process.frontend.is_serving and not self._process.core.seal.sealed
+
+    @property
+    def raft_status(self):
+        return self._process.ha.engine.status
+
     def _prepare(self) -> _Process:
         (self.home / "data").mkdir(parents=True, exist_ok=True)
         join = f'retry_join {{\n leader_api_addr = "http://127.0.0.1:{_FIRST_PORT}"\n}}'
         settings = {"home": self.home, "name": self.name, "port": self._port, "next": self._port + 1}
-        config = NODE_CONFIG.format(**settings, join=join, multiplier=3)
-        (self.home / "server.hcl").write_text(f'{config}keep_deleted_for = "720h"\n')
+        config = NODE_CONFIG.format(**settings, join=join if self.retries_join else "", multiplier=3)
+        (self.home / "server.hcl").write_text(f'{config}keep_deleted_for = "720h"\n{self._extra_config}\n')
         prepared = _Process(load([str(self.home / "server.hcl")]), None, None)
         prepared.clock = ServerClock(self.machine.clock)
         prepared.prepare({})
@@ -90,6 +103,21 @@ class Node:
             for listener in stopping.frontend.listeners:
                 listener.close()
 
+    async def crash(self) -> None:
+        """Stop as with SIGKILL. The process does shut down, but nothing that it sends or writes from now on is kept."""
+        data, copy = self.home / "data", self.home / "at-crash"
+
+        def cut_off() -> None:
+            self.machine.has_crashed = True
+            shutil.copytree(data, copy)
+
+        if self.is_running:
+            await asyncio.to_thread(cut_off)
+            await self.stop()
+            await asyncio.to_thread(shutil.rmtree, data)
+            await asyncio.to_thread(copy.rename, data)
+            self.machine.has_crashed = False
+
     async def pause(self, seconds: float, *, with_kernel: bool = False) -> None:
         """Stop the process as SIGSTOP does, or its whole machine, and return when it has resumed."""
         self.machine.pause(with_kernel=with_kernel)
@@ -100,7 +128,7 @@ class Node:
 
     async def request(self, method: str, path: str, body: Any = None, token: str | None = None) -> tuple[int, Any]:
         """Send a request, by default with the root token, and return the status and the decoded body."""
-        url = f"http://127.0.0.1:{self._port}/v1/{path}"
+        url = f"{self.url}/v1/{path}"
         headers = {"X-Vault-Token": self.token if token is None else token}
         async with self._session.request(method, url, json=body, headers=headers) as response:
             return response.status, await response.json(content_type=None) or {}
@@ -118,8 +146,17 @@ class Node:
 class ThreeServers:
     """The voters ``a``, which is the first leader, ``b`` and ``c``."""
 
-    def __init__(self, folder: Path, session: aiohttp.ClientSession) -> None:
-        self.nodes = {name: Node(folder / name, _FIRST_PORT + 2 * n, session) for n, name in enumerate("abc")}
+    def __init__(self, folder: Path, session: aiohttp.ClientSession, extra_config: str) -> None:
+        self._folder, self._session, self._extra_config = folder, session, extra_config
+        self.nodes: dict[str, Node] = {}
+        for name in "abc":
+            self.add_spare(name)
+
+    def add_spare(self, name: str) -> Node:
+        """Add a machine whose server has not been started."""
+        port = _FIRST_PORT + 2 * len(self.nodes)
+        self.nodes[name] = Node(self._folder / name, port, self._session, self._extra_config)
+        return self.nodes[name]
 
     async def form(self) -> None:
         a = self.nodes["a"]
@@ -163,14 +200,16 @@ class ThreeServers:
         """Wait until a node is active, and return its name."""
 
         async def active() -> list[str]:
-            running = {name: node for name, node in self.nodes.items() if node._process is not None}
+            running = {name: node for name, node in self.nodes.items() if node.is_running}
             return [name for name, node in running.items() if (await node.get("sys/health"))[0] == 200]
 
         return (await poll(active))[0]
 
 
 @asynccontextmanager
-async def three_servers(folder: Path, *, seconds_ago: float = 0.0) -> AsyncIterator[ThreeServers]:
+async def three_servers(
+    folder: Path, *, seconds_ago: float = 0.0, extra_config: str = ""
+) -> AsyncIterator[ThreeServers]:
     logger, handler = logging.getLogger("caveau"), _LogByNode()
     level = logger.level
     logger.setLevel(logging.INFO)
@@ -178,7 +217,7 @@ async def three_servers(folder: Path, *, seconds_ago: float = 0.0) -> AsyncItera
     # These concern the whole process.
     with patch.object(process, "print_line"), patch.object(process.memory, "tune_gc"):
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session:
-            servers = ThreeServers(folder, session)
+            servers = ThreeServers(folder, session, extra_config)
             servers.skip(-seconds_ago)
             try:
                 await servers.form()

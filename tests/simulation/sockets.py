@@ -42,6 +42,20 @@ class Network(SimulatedSelector):
         self.sockets: dict[int, SimulatedSocket] = {}
         self.bound: dict[tuple[str, int], SimulatedSocket] = {}
         self.active: dict[int, SimulatedSocket] = {}  # those that may have an event
+        self._isolated, self._held = (), []
+
+    def partition(self, machines):
+        """Separate these machines from the others, in place of any earlier partition. Clients reach all of them."""
+        self._isolated, held, self._held = machines, self._held, []
+        for packet in held:
+            self.deliver(*packet)
+
+    def deliver(self, sender, receiver, on_arrival, arguments):
+        """Deliver a packet, or hold it until the partition ends, which is when TCP would have retransmitted it."""
+        if sender and receiver and (sender in self._isolated) != (receiver in self._isolated):
+            self._held.append((sender, receiver, on_arrival, arguments))
+        else:
+            on_arrival(*arguments)
 
     def register(self, fileobj, events, data=None):
         key = super().register(fileobj, events, data)
@@ -119,7 +133,9 @@ class SimulatedSocket:
         self._network.note(self._descriptor, on_arrival.__name__)
         if not stopwatch.loop.is_closed():
             arrival = self._line.delivery_time(stopwatch.clock(), 0)
-            stopwatch.loop.call_at(arrival, on_arrival, *arguments, context=NO_PROCESS)
+            receiver = self._peer or self._network.find(*arguments[0])  # without a peer, it is connecting
+            packet = self.machine, receiver and receiver.machine, on_arrival, arguments
+            stopwatch.loop.call_at(arrival, self._network.deliver, *packet, context=NO_PROCESS)
 
     # Options and addresses
 
@@ -194,7 +210,10 @@ class SimulatedSocket:
         if self._peer._unread >= _WINDOW_BYTES:
             raise _error(errno.EAGAIN)
         self._peer._unread += len(data)
-        self._transmit(self._peer._on_data, data)
+        if self.machine and self.machine.has_crashed:
+            self._transmit(self._peer._on_error, errno.ECONNRESET)
+        else:
+            self._transmit(self._peer._on_data, data)
         return len(data)
 
     def sendmsg(self, buffers):

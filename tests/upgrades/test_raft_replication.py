@@ -10,6 +10,7 @@ from itertools import count
 import pytest
 from caveau.lab.links import RelayNetwork
 from caveau.lab.shape import Link
+from caveau.storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
 from caveau.tests.server.cluster.servers import ServerCluster
 from caveau.tests.support import released
 from caveau.tests.support.waiting import eventually
@@ -90,5 +91,51 @@ async def test_an_emptied_voter_with_the_previous_release_rejoins(tmp_path):
         await cluster.launch(emptied)
         await cluster.unseal(emptied)
         assert (await cluster.request_with_retries(emptied, "GET", "lab/key"))["data"] == {"v": "x"}
+    finally:
+        await cluster.stop()
+
+
+async def test_a_disk_is_replaced_during_an_upgrade_and_the_cluster_goes_back_after_a_lockdown(tmp_path):
+    cluster = MixedCluster(3, RelayNetwork(3, Link(), ServerCluster.services, plain=True), tmp_path / "cluster")
+    cluster.command = previous = released.command(released.V0_7)
+    data, current = tmp_path / "cluster/n2", [sys.executable, "-m", "caveau"]
+
+    async def swap_disk(removed, inserted):
+        await cluster.servers[2].stop()
+        data.rename(tmp_path / removed)
+        (tmp_path / inserted).mkdir(exist_ok=True)
+        (tmp_path / inserted).rename(data)
+        await cluster.launch(2)
+        await cluster.request_with_retries(2, "GET", "sys/seal-status")
+
+    async def is_removed():
+        await cluster.request(2, "PUT", "sys/unseal", {"key": cluster.key})
+        return (await cluster.request(2, "GET", "sys/health"))[0] == 530
+
+    try:
+        await cluster.start()
+        await cluster.request_with_retries(0, "PUT", "lab/key", {"v": "x"})
+        cluster.command = current
+        await swap_disk("old", "new")  # a leader with the previous release admits it
+        await cluster.unseal(2)
+        await cluster.wait_for_voters()
+        for n in (1, 0):
+            await cluster.replace(n, 0)
+        await eventually(lambda: all(s.disk_id for s in UnsealCopy.load(data / UNSEAL_COPY).configuration.servers))
+        await swap_disk("new", "old")
+        await eventually(is_removed, ignoring=TimeoutError)
+        cluster.command = previous
+        await swap_disk("old", "new")
+        await cluster.unseal(2)
+        body = {"keys": [cluster.key], "secret_shares": 1, "secret_threshold": 1}
+        new = (await cluster.request_with_retries(2, "PUT", "sys/lockdown", body))["data"]
+        body = {"key": new["keys"][0], "nonce": new["verification_nonce"]}
+        await cluster.request_with_retries(2, "PUT", new["verification_path"], body)
+        cluster.key, cluster.token = new["keys"][0], new["root_token"]
+        for n in range(3):
+            await cluster.replace(n, 0)
+            assert (await cluster.request_with_retries(n, "GET", "lab/key"))["data"] == {"v": "x"}
+        members = (await cluster.request_with_retries(0, "GET", "sys/storage/raft/configuration"))["data"]["config"]
+        assert sorted(server["node_id"] for server in members["servers"] if server["voter"]) == ["n0", "n1", "n2"]
     finally:
         await cluster.stop()

@@ -20,10 +20,11 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from math import inf
 
-from ..interface import Configuration
+from ..interface import Configuration, peer_name
 from ..log import commands
 from ..log.raft_log import RaftLog
 from ..transport.messages import (
@@ -185,8 +186,8 @@ class LogRecovery:
         # This node's own configuration may be as outdated as its log, so use those of the most up-to-date log. The
         # latest one may never be committed, and then the previous one still applies.
         best = max(intact.values(), key=_log_position)
-        latest = commands.decode_configuration(best.configuration, 0)
-        previous = commands.decode_configuration(best.previous_configuration, 0)
+        latest = self._with_peer_names(best.configuration)
+        previous = self._with_peer_names(best.previous_configuration)
         if all(voter.id == self._node_id for voter in latest.voters):
             return  # a sole voter commits alone, so no other node needs to have what it has lost
         if not (self._is_covered(latest) and self._is_covered(previous)):
@@ -202,6 +203,12 @@ class LogRecovery:
             # responded. That needs no second damaged disk: a leader can commit an entry before its own flush, and then
             # lose power. A second round reaches the other members of that quorum after the commit or the election.
             self._start_round(is_second=True)
+
+    def _with_peer_names(self, command: bytes) -> Configuration:
+        """Decode a peer's configuration, and name its members as this node does, which may know their earlier disks."""
+        known = [server for server in self._log.configuration.servers if server.id != self._node_id]
+        servers = commands.decode_configuration(command, 0).servers
+        return Configuration(tuple(replace(each, id=peer_name(known, each.id, each.disk_id)) for each in servers))
 
     def _is_covered(self, configuration: Configuration) -> bool:
         """Return whether the responses include an intact member of every quorum to which this node has belonged."""

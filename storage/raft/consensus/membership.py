@@ -41,6 +41,12 @@ def change_address(node_id: str, address: str) -> ConfigurationChange:
     return change
 
 
+def record_disk_id(member: Server, disk_id: str) -> ConfigurationChange:
+    """Return the change that binds ``member`` to a disk. It does nothing if the member has changed in the meantime."""
+    bound = replace(member, disk_id=disk_id)
+    return lambda configuration: tuple(bound if server == member else server for server in configuration.servers)
+
+
 def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationChange:
     """Return the change that makes a learner a voter, provided that it has caught up by then."""
 

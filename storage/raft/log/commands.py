@@ -56,7 +56,10 @@ def decode_batch(command: bytes) -> dict[str, bytes | None]:
 
 def encode_configuration(configuration: Configuration) -> bytes:
     """Encode the members as a CONFIGURATION command. The index is not included."""
-    servers = [[server.id, server.address, server.voter] for server in configuration.servers]
+    servers = [
+        [server.id, server.address, server.voter, *([{"disk_id?": server.disk_id}] if server.disk_id else [])]
+        for server in configuration.servers
+    ]
     return bytes([EntryKind.CONFIGURATION]) + bytes(msgpack.packb(servers))
 
 

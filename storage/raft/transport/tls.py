@@ -21,7 +21,7 @@ from typing import Any, cast
 
 from ....framework.backoff import Backoff
 from ....framework.clients.dialing import connect_tls
-from ..interface import Server
+from ..interface import Server, peer_name
 from .base import Receiver, is_on_replication_stream
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
 from .messages import AppendEntriesResponse, Frame, Greeting, InstallSnapshotResponse, Message, Receipt
@@ -54,6 +54,12 @@ def node_id_of(certificate: PeerCertificate) -> str:
     if len(names) != 1:
         raise ValueError("a node certificate must have exactly one DNS name, which is the node ID")
     return str(names[0])
+
+
+def disk_id_of(certificate: PeerCertificate) -> str:
+    """Return the disk ID in a certificate, which is its subject's organizational unit, or "" if it has none."""
+    subject = dict(pair for part in certificate.get("subject", ()) for pair in part)
+    return str(subject.get("organizationalUnitName", ""))
 
 
 def set_tcp_user_timeout(transport: asyncio.BaseTransport) -> None:
@@ -89,7 +95,8 @@ class PeerConnection(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._loop = asyncio.get_running_loop()
         self._next_receipt_at = -inf
-        self.peer = ""
+        self.peer = ""  # see ``peer_name``
+        self.identity = "", ""  # the node ID and the disk ID in its certificate
         self.greeting: Greeting | None = None
         self.receipts = 0
         self.opened_at = inf
@@ -105,9 +112,9 @@ class PeerConnection(asyncio.Protocol):
         if not self._owner.started or self.lost.done():  # the attempt was cancelled, but the handshake continued
             stream.abort()
             return
-        tls = stream.get_extra_info("ssl_object")
+        tls, certificate = stream.get_extra_info("ssl_object"), stream.get_extra_info("peercert") or {}
         try:
-            peer = self._owner.identify(stream.get_extra_info("peercert") or {})
+            peer = self._owner.identify(certificate)
             if self._expected_peer not in (None, peer):
                 raise ValueError(f"found node {peer} at the address of {self._expected_peer}")
             if tls is None or tls.selected_alpn_protocol() != ALPN:
@@ -118,7 +125,7 @@ class PeerConnection(asyncio.Protocol):
             return
         set_tcp_user_timeout(stream)
         _enable_tcp_keepalive(stream)
-        self._transport, self.peer, self.opened_at = stream, peer, self._loop.time()
+        self._transport, self.identity, self.opened_at = stream, (peer, disk_id_of(certificate)), self._loop.time()
         self.send(encode(Greeting(self._owner.address)))
         self._owner.register(self)
 
@@ -241,10 +248,13 @@ class TlsTransport:
         return PeerConnection(self, None)
 
     def set_peers(self, peers: Sequence[Server]) -> None:
-        """Start to dial new peers and new addresses, and disconnect from the peers that were removed."""
+        """Start to dial new peers and new addresses, and disconnect from the peers that were removed or replaced."""
         self._peers = peers
         if not self.started:
             return
+        for peer, connections in list(self._connections.items()):
+            if any(peer_name(peers, *connection.identity) != peer for connection in connections):
+                self.reconnect(peer)
         addresses = {server.id: server.address for server in peers}
         for peer, (address, task) in list(self._dialing.items()):
             if addresses.get(peer) != address:
@@ -288,6 +298,10 @@ class TlsTransport:
             connections[0].close()
             self.unregister(connections[0])
 
+    def reconnect_all(self) -> None:
+        for peer in list(self._connections):
+            self.reconnect(peer)
+
     async def close(self) -> None:
         """Stop listening and dialing, abort all connections, and wait until they are closed."""
         self.started = False
@@ -307,6 +321,7 @@ class TlsTransport:
 
     def register(self, connection: PeerConnection) -> None:
         """Add an authenticated connection, and notify the receiver if it is the first one to its peer."""
+        connection.peer = peer_name(self._peers, *connection.identity)
         # A peer dials only while it lacks a connection. If this node has had enough for longer than a handshake can
         # take, the two did not just dial at the same time: the peer's ends are gone, and no reset has arrived here.
         cutoff = connection.opened_at - _CONNECT_TIMEOUT_SECONDS
@@ -363,7 +378,8 @@ class TlsTransport:
                 attempt += 1
 
     async def _connect(self, peer: str, address: str) -> None:
-        """Make one attempt to connect to ``peer``, with a timeout that includes the TLS handshake."""
+        """Make one attempt to connect to ``peer``, with a timeout that includes the TLS handshake. If another disk
+        responds under its node ID, return only when that connection is lost."""
         host, _, port = address.rpartition(":")
         host = host.strip("[]")
         connection = PeerConnection(self, peer)
@@ -375,3 +391,6 @@ class TlsTransport:
             connection.close()
             connection.connection_lost(None)
             raise
+        if connection.peer not in ("", peer):
+            # It may be the leader. Closing this connection, or opening more, would interrupt its replication stream.
+            await asyncio.wait([connection.lost])

@@ -13,7 +13,7 @@ from aiohttp import web
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import CaveauError
 from caveau.framework.metrics import Metrics
-from caveau.server.cluster.admission import JoinRequest
+from caveau.server.cluster.admission import JoinRequest, create_join_token
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.cluster.settings import JoinTarget
 from caveau.server.cluster.store import ClusterStore
@@ -22,6 +22,7 @@ from caveau.server.seal.init import initialize
 from caveau.server.seal.unseal import Hooks, SealCore
 from caveau.storage.barrier import Barrier
 from caveau.storage.seals.shamir import ShamirSeal
+from caveau.storage.store import Store
 from caveau.tests.support.waiting import eventually
 
 
@@ -101,6 +102,10 @@ class Member:
         if key:
             await self.seal.unseal(key)
             await eventually(lambda: not self.seal.sealed)
+
+    async def create_join_token(self, seconds: float) -> str:
+        store = Store(self.store, self.seal.barrier, 0, self.metrics)
+        return await store.run(lambda txn: create_join_token(txn, self.clock.time() + seconds))
 
     @property
     def is_leader(self) -> bool:

@@ -104,8 +104,8 @@ async def reject_membership(server: Server) -> None:
 async def test_a_join_token_is_single_use_and_expires(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
-        token = await a.cluster.admission.create_join_token(60)
-        late = await a.cluster.admission.create_join_token(60)
+        token = await a.create_join_token(60)
+        late = await a.create_join_token(60)
         await b.join(a, token=token)
         with pytest.raises(InvalidRequest, match=r"has joined a cluster|already initialized"):
             await initialize(b.seal, secret_shares=1, secret_threshold=1)
@@ -127,7 +127,7 @@ async def test_a_join_token_is_single_use_and_expires(tmp_path):
 async def test_concurrent_nodes_cannot_share_a_join_token(tmp_path):
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         await a.initialize()
-        token = await a.cluster.admission.create_join_token(60)
+        token = await a.create_join_token(60)
         outcomes = await asyncio.gather(b.join(a, token=token), c.join(a, token=token), return_exceptions=True)
         assert len(ids(a)) == 2
         assert ["invalid, already used or expired" in str(error) for error in outcomes if error] == [True]
@@ -140,7 +140,7 @@ async def test_a_new_node_logs_clock_skew(tmp_path, caplog):
         await b.join(a, key)
         assert "clock skew detected" not in caplog.text
         c.clock.now = a.clock.now - 4000
-        await c.join(a, token=await a.cluster.admission.create_join_token(60))
+        await c.join(a, token=await a.create_join_token(60))
         assert f"is {rfc3339(int(c.clock.now))} on this node and {rfc3339(int(a.clock.now))} in" in caplog.text
 
 
@@ -148,7 +148,7 @@ async def test_a_join_token_stays_valid_until_the_replaced_node_is_removed(tmp_p
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         key = await a.initialize()
         await b.join(a, key)
-        token = await a.cluster.admission.create_join_token(60)
+        token = await a.create_join_token(60)
         c.cluster.address = b.cluster.address
         with pytest.raises(StoreError, match="is the address of node b: if this node replaces it, first run: operator"):
             await c.join(a, token=token)
@@ -166,7 +166,7 @@ async def test_a_join_request_that_was_modified_in_transit_is_rejected(tmp_path,
     async with members(tmp_path, "a", "b", "c") as (a, b, c):
         await a.initialize()
         admission = a.cluster.admission
-        name, secret = proof.parse_token(await admission.create_join_token(60))
+        name, secret = proof.parse_token(await a.create_join_token(60))
         request = JoinRequest("b", b.cluster.address, non_voter=True, public_key=own_key, token=name)
         request = replace(request, answer=proof.prove(secret, "node", *request.claims))
         other = JoinRequest("c", c.cluster.address, non_voter=False, public_key=other_key)

@@ -7,6 +7,7 @@ import json
 
 import pytest
 from caveau.server.config import SealConfig
+from caveau.storage.raft.interface import Server
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.waiting import eventually
 
@@ -97,7 +98,8 @@ async def test_a_member_that_missed_a_removal_does_not_unseal_the_removed_node(t
         assert removed.seal.sealed
 
 
-async def test_a_removed_node_is_denied_when_another_has_its_id(tmp_path, caplog):
+async def test_a_removed_node_is_denied_when_another_has_its_id(tmp_path, caplog, monkeypatch):
+    monkeypatch.setattr(Server, "accepts_disk", lambda *_: True)  # as for a peer.json from release 0.7.0
     async with cluster(tmp_path, "a", "b", "c", seals=PEER) as (nodes, key):
         await nodes[2].stop()
         removed = await asyncio.to_thread((tmp_path / "c" / "peer.json").read_bytes)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+from itertools import count
 
 import pytest
 from caveau.framework.errors import InvalidRequest, StoreError
 from caveau.storage.raft.interface import Listener, MembershipRefused, Server
+from caveau.storage.raft.transport.base import is_on_replication_stream
 from caveau.tests.support.problems import appears
 from caveau.tests.support.waiting import eventually
 
@@ -67,7 +69,7 @@ async def test_a_voter_is_not_replaced_otherwise(tmp_path, name, reason):
         before = a.cluster.engine.status.configuration
         if reason != "another address":
             new.cluster.address = address_of(name, a)
-        token = await a.cluster.admission.create_join_token(60) if reason == "join token" else ""
+        token = await a.create_join_token(60) if reason == "join token" else ""
         with pytest.raises(StoreError, match=reason):
             await new.join(a, key, token=token)
         assert a.cluster.engine.status.configuration == before
@@ -106,6 +108,26 @@ async def test_a_node_that_does_not_respond_is_not_promoted(tmp_path):
             with pytest.raises(MembershipRefused, match=f"can reach it at {address_of(name, a)}"):
                 await a.cluster.promote(name)
         await a.cluster.write({"some/key": b"1"})
+
+
+async def test_a_promotion_waits_until_a_slow_node_has_caught_up(tmp_path):
+    async with members(tmp_path, "a", "b", patience=1) as (a, b):
+        await b.join(a, await a.initialize(), non_voter=True)
+        loop, send = asyncio.get_running_loop(), a.store.transport.send
+        arrivals = count(loop.time(), 0.1)
+
+        def send_slowly(peer, message):
+            loop.call_at(next(arrivals) if is_on_replication_stream(message) else 0, send, peer, message)
+
+        a.store.transport.send = send_slowly
+        for _ in range(30):
+            await a.cluster.write({"some/key": b"1"})
+        backlog_end = a.cluster.engine.status.last_index
+        await asyncio.sleep(2)
+        promotion = asyncio.create_task(a.cluster.promote("b"))
+        await eventually(lambda: len(a.cluster.engine.status.configuration.voters) == 2)
+        assert b.cluster.engine.status.last_index >= backlog_end
+        await promotion
 
 
 @pytest.mark.parametrize("is_swap", [False, True])

@@ -190,10 +190,12 @@ async def test_certificate_authority_replaced_while_it_is_read():
             rotation.changed = True
         return authority.dump()
 
-    engine = SimpleNamespace(status=SimpleNamespace(last_index=1))
-    rotation = CaRotation(SimpleNamespace(read=read, engine=engine), None, 0)
+    engine = SimpleNamespace(status=SimpleNamespace(last_index=1), is_leader=False)
+    rotation = CaRotation(
+        SimpleNamespace(read=read, engine=engine, renew_certificate=lambda: asyncio.sleep(0)), None, 0
+    )
     await rotation.open()
-    assert await rotation.reload_if_changed()
+    await rotation.run_maintenance()
     assert rotation.ca.dump() == new.dump()
 
 
@@ -213,7 +215,7 @@ async def test_joining_node_unseals_once_its_data_has_arrived(monkeypatch):
         if len(attempts) == 1:
             raise Unavailable("the data of the cluster is not here yet")
 
-    seal = SimpleNamespace(pending_join=None, problems=Problems())
+    seal = SimpleNamespace(pending_join=None, problems=Problems(), accepts_shares=asyncio.Event())
     node = Joiner(SimpleNamespace(state_changed=moved, store=SimpleNamespace(get=get)), seal)
     node.unseal_when_replicated(unseal)
     await eventually(lambda: len(attempts) == 2)

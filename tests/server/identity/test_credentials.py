@@ -12,6 +12,9 @@ from caveau.auth import userpass
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.access.requests.request import CoreRequest
+from caveau.server.access.tokens.join_tokens import JOIN_TOKEN_PREFIX
+from caveau.server.cluster.admission import create_join_token
+from caveau.server.cluster.proof import parse_token
 from caveau.server.identity import credentials
 from caveau.server.identity.credentials import KINDS, Event
 from caveau.server.maintenance.integrity.lost_writes import LostWrites
@@ -132,6 +135,16 @@ class User:
             uses.append(partial(self.server.post, "sys/wrapping/unwrap", code["wrapping_token"]))
         return uses
 
+    async def raft_join_token(self):
+        """The route needs Raft storage. tests/upgrades/changes/test_membership.py uses it, and joins with the token."""
+        entity_id = (await self.accepts(self.session)()).data["entity_id"]
+        token = await self.server.tenant.store.run(lambda txn: create_join_token(txn, 2**32, [entity_id]))
+
+        async def use():
+            return await self.server.store.get(JOIN_TOKEN_PREFIX + parse_token(token)[0]) is not None
+
+        return [use]
+
     async def passkey(self):
         return [partial(self.server.passkey_login, await self.server.add_passkey(token=self.session))]
 
@@ -188,6 +201,7 @@ OBTAIN = {
     "Invitation for the user": User.invitation,
     "Invitation that the user issued": User.issued_invitation,
     "Unused join code that the user issued": User.join_code,
+    "Unused Raft join token that the user issued": User.raft_join_token,
     "Passkey in place of a password": User.passkey,
     "Second factor: TOTP key, recovery code or passkey": User.second_factor,
     "Webhook": User.webhook,
@@ -268,10 +282,15 @@ async def recreate_alias(user):
 
 
 @pytest.fixture
-async def server(monkeypatch):
+def new_server():
+    return PasskeyServer(keep_deleted_for=3600)
+
+
+@pytest.fixture
+async def server(monkeypatch, new_server):
     monkeypatch.setattr(userpass, "_BCRYPT_COST", 4)
     monkeypatch.setattr(credentials, "_BATCH_SIZE", 1)
-    server = await PasskeyServer(keep_deleted_for=3600).prepare()
+    server = await new_server.prepare()
     await server.policy("all", allow("*") + EVENTS)
     client = {"key": "fast", "redirect_uris": CALLBACK, "assignments": "allow_all"}
     for path, data in {

@@ -2,22 +2,37 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import nullcontext
 from functools import cache, partial
 from pathlib import Path
 
 import asyncpg
 import pytest
+from caveau.storage.raft.interface import Server
 from caveau.tests.engines.database.conftest import PLUGIN
 from caveau.tests.engines.database.servers.test_postgresql_revocation import CLOSED
 from caveau.tests.server.identity import test_credentials
 from caveau.tests.server.identity.test_credentials import ENTITY, User, works
 from caveau.tests.server.identity.test_machines import redeem, session
+from caveau.tests.server.maintenance.snapshots.snapshotting import restore, save
 from caveau.tests.server.maintenance.test_lockdown import lock_down, restart
 from caveau.tests.server.seal.test_migration import static_seal
+from caveau.tests.server.sys.test_raft import on_raft
+from caveau.tests.support.peers import free_port
 
 pytestmark = pytest.mark.heavy
 server = test_credentials.server
 SESSIONS = "Open database sessions"
+REMOVE_PEER, RESTORE = "operator raft remove-peer", "Restoring a snapshot from before an offboarding"
+
+
+@pytest.fixture
+async def new_server(request, tmp_path):
+    server = test_credentials.PasskeyServer(keep_deleted_for=3600)
+    needs_raft = "row" in request.fixturenames and request.getfixturevalue("row") in (REMOVE_PEER, RESTORE)
+    async with on_raft(server, tmp_path) if needs_raft else nullcontext():
+        yield server
 
 
 @cache
@@ -87,12 +102,32 @@ async def lockdown(holder):
     return await holder.server.call("read", "sys/lockdown")
 
 
+async def remove_grant(holder):
+    await holder.admin("sys/mounts/shared", type="kv-v2")
+    await request(holder, path := f"sys/grants/entity/id/{holder.id}", grants={"shared/": "reader"})
+    return await holder.server.call("patch", path, {"grants": {"shared/": None}})
+
+
+async def remove_peer(holder):
+    await holder.server.core.raft.engine.add(Server("lost", f"127.0.0.1:{await asyncio.to_thread(free_port)}"))
+    return await request(holder, "sys/storage/raft/remove-peer", server_id="lost")
+
+
+async def offboard_and_restore(holder):
+    snapshot = await save(holder.server)
+    await ROWS["user offboard"](holder)
+    await holder.server.reap()
+    await restore(holder.server, snapshot)
+    return await holder.server.call("read", "sys/seal-status")
+
+
 COLUMNS = {  # how to make each thing, and the words that report it
     "Child tokens": (Holder.token, "child tokens"),
     "Orphan tokens": (Holder.orphan_token, "orphan tokens"),
     "Batch tokens from a login": (Holder.batch_token, "batch tokens"),
     "Secret IDs": (Holder.secret_id, "secret IDs"),
     "Unused join codes": (Holder.join_code, "join codes"),
+    "Raft join tokens": (Holder.raft_join_token, "join tokens"),
     "Invitations": (Holder.issued_invitation, "invitations"),
     "Webhooks": (Holder.webhook, " webhooks"),
     "Leases": (Holder.lease, " leases"),
@@ -111,6 +146,11 @@ ROWS = {
         request, path="identity/machine/bob/join-code", revoke=True, address="https://a"
     ),
     "machine remove": partial(request, path="identity/machine/bob/remove"),
+    "grant remove": remove_grant,
+    "Disabling an entity": lambda h: request(h, ENTITY + h.id, disabled=True),
+    "Deleting an entity": lambda h: h.server.call("delete", ENTITY + h.id),
+    REMOVE_PEER: remove_peer,
+    RESTORE: offboard_and_restore,
     "operator rekey": rekey,
     "A new seal key": new_seal_key,
     "operator lockdown": lockdown,
@@ -132,6 +172,11 @@ async def test_a_revocation_leaves_what_the_table_says(server, row):
     for column in expected:
         (is_valid,) = {await works(use) for use in uses[column]}
         actual[column] = "ends" if not is_valid else "is reported" if COLUMNS[column][1] in report else "stays"
+        if is_valid and row == RESTORE and read_table()["user offboard"][column] == "ends":
+            actual[column] = "returns"
+    if row == "Disabling an entity":
+        await request(holder, ENTITY + holder.id, disabled=False)
+        actual |= {name: "is suspended" for name in actual if actual[name] == "ends" and await works(uses[name][0])}
     assert actual == expected
 
 

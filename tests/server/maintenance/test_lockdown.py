@@ -14,6 +14,7 @@ from caveau.tests.server.harness import Server
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.server.seal.test_migration import static_seal
 from caveau.tests.server.seal.test_old_keys import LoggingStore
+from caveau.tests.support.waiting import eventually
 
 BATCH = {"policies": ["default"], "type": "batch", "at": "auth/token/create-orphan"}
 
@@ -104,6 +105,8 @@ async def test_a_policy_that_denies_generating_a_root_token_denies_a_lockdown(se
     ("audit/raw", {"type": "file", "options": {"file_path": "discard", "log_raw": "true"}}),
     ("mounts/sys/tune", {"audit_non_hmac_response_keys": ["keys"]}),
     ("mounts/sys/tune", {"audit_non_hmac_request_keys": ["key"]}),
+    ("auth/token/tune", {"audit_non_hmac_response_keys": ["id"]}),
+    ("auth/token/tune", {"audit_non_hmac_request_keys": ["token"]}),
 ])  # fmt: skip
 async def test_no_audit_device_learns_the_new_keys(server, tmp_path, path, body):
     await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
@@ -179,6 +182,7 @@ async def test_no_token_is_created_during_a_lockdown_which_outlasts_its_request(
         await server.token()
     released.set()
     await asyncio.wait([request])
+    await eventually(lambda: not server.core.seal.lock.locked())
     assert [await accepts(server, token) for token in (server.root, started["root_token"])] == [False, True]
 
 
@@ -203,3 +207,32 @@ async def test_a_lockdown_covers_all_namespaces_and_lists_their_mounts(server):
     assert [" ".join(task["paths"]) for task in (await server.call("read", "sys/lockdown")).data["tasks"]] == [
         "team/auth/ci/", "team/auth/dir/", "identity/ team/identity/", "sys/ team/sys/", "team/ca/", "team/dir/",
     ]  # fmt: skip
+
+
+async def test_a_lease_without_a_stored_token_is_revoked_in_a_child_namespace(server):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "team/sys/mounts/ssh", {"type": "ssh"})
+    await server.call("update", "team/ssh/roles/a", {"key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8"})
+    await server.policy("ssh", 'path "team/ssh/*" { capabilities = ["update"] }')
+    token = await server.token(**BATCH | {"policies": ["ssh"]})
+    first, second = [(await server.call("update", "team/ssh/creds/a", {"ip": "10.0.0.1"}, token)).data for _ in "12"]
+    await server.call("update", "team/ssh/verify", {"otp": first["key"]})
+    await lock_down(server)
+    (team,) = (namespaces := server.core.namespaces).tree.live.values()
+    await (await namespaces.tenant(team)).expiry.reap(server.clock.time())
+    with pytest.raises(InvalidRequest, match="OTP not found"):
+        await server.call("update", "team/ssh/verify", {"otp": second["key"]})
+
+
+@pytest.mark.parametrize("target", ["rekey", "rekey-recovery-key"])
+async def test_a_pending_lockdown_cannot_be_disturbed_without_permission(server, target):
+    if target != "rekey":
+        await restart(server, static_seal("a"), migrate=True)
+    started = await start(server)
+    wrong_share = {"key": "ab" * 32, "nonce": started["verification_nonce"]}
+    for token in ("", await server.token(["default"])):
+        for op, step, body in (("delete", "init", {}), ("delete", "verify", {}), ("update", "verify", wrong_share)):
+            with pytest.raises(PermissionDenied):
+                await server.call(op, f"sys/{target}/{step}", body, token)
+    await verify(server, started)
+    assert await accepts(server, started["root_token"])

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 from caveau.framework.errors import InvalidRequest
 from caveau.storage import handover
-from caveau.storage.barrier import HANDOVER, Barrier, WrongRootKey
+from caveau.storage.barrier import HANDOVER, WrongRootKey
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
 
@@ -109,18 +109,16 @@ async def test_a_node_that_catches_up_while_it_unseals_asks_for_the_new_shares(c
     assert not (await core.unseal(new_key))["sealed"]
 
 
-async def test_a_node_of_the_previous_release_follows_with_a_warning():
+async def test_a_rekey_fails_while_a_node_cannot_receive_the_new_root_key():
     async def handover_keys():
         return {"attic": None}
 
     node, key = await start(ShamirSeal())
-    standby = Barrier(node.store)
-    await standby.unseal(node.core.barrier.keyring.root_key)
     node.core.root_key.handover_keys = handover_keys
-    assert "0.5.0: attic" in (await rekey(node, key))["warnings"][0]
-    assert len(node.core.barrier.keyring.terms) == 1  # That release needs the active key to read the new root key.
-    await standby.reload()
-    assert standby.keyring.root_key == node.core.barrier.keyring.root_key
+    with pytest.raises(InvalidRequest, match="or earlier: attic"):
+        await rekey(node, key)
+    await node.core.seal()
+    assert not (await node.core.unseal(key))["sealed"]
 
 
 @pytest.mark.parametrize("name", ["a", "b"])

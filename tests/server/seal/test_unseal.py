@@ -14,6 +14,7 @@ from caveau.server.seal import unseal
 from caveau.server.seal.root_key import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.server.seal.test_old_keys import start as start_with_seal
 
 from .conftest import FakeAutoSeal, Node, damaged
 
@@ -335,3 +336,14 @@ async def test_a_server_whose_root_key_is_outdated_waits_for_shares(node: Node) 
         await node.core.seal_for_stale_root_key()
     assert node.core.sealed
     assert node.core._auto_unseal_task is None
+
+
+async def test_a_share_returns_503_until_a_joining_node_has_its_keyring(monkeypatch):
+    monkeypatch.setattr("caveau.server.seal.unseal._KEYRING_TIMEOUT_SECONDS", 0.0)
+    node, key = await start_with_seal(ShamirSeal())
+    await node.core.seal()
+    node.core.accepts_shares.clear()
+    with pytest.raises(Unavailable, match="has not received its data"):
+        await node.core.unseal(key)
+    node.core.accepts_shares.set()
+    assert not (await node.core.unseal(key))["sealed"]

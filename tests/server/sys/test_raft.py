@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import time
+from contextlib import asynccontextmanager
+from dataclasses import replace
 
 import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, UnsupportedPath
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.cluster.store import ClusterStore
-from caveau.server.config import ListenerConfig, ServerConfig
+from caveau.server.config import ListenerConfig
 from caveau.server.core import Core
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.harness import Server
@@ -18,24 +20,32 @@ from caveau.tests.server.harness import Server
 pytestmark = pytest.mark.heavy
 
 
-@pytest.fixture
-async def raft(tmp_path):
-    server = Server()
-    server.clock = FakeClock(time.time())
+@asynccontextmanager
+async def on_raft(server, tmp_path):
+    """Give a server that has not started yet the storage of a single Raft node."""
     store = await asyncio.to_thread(ClusterStore.from_config, {"path": str(tmp_path / "data"), "node_id": "n1"})
-    config = ServerConfig(
-        listeners=(ListenerConfig(address="127.0.0.1:0", cluster_address="127.0.0.1:0"),), api_addr="http://127.0.0.1:1"
+    config = replace(
+        server.core.config,
+        listeners=(ListenerConfig(address="127.0.0.1:0", cluster_address="127.0.0.1:0"),),
+        api_addr="http://127.0.0.1:1",
     )
     cluster = Cluster(store, config, server.clock)
     cluster.bind()
     await store.open()
     server.store = store
     server.core = Core(config, store, ShamirSeal(), clock=server.clock, raft=cluster)
-    await server.start()
     yield server
     await server.core.stop()
     await store.close()
     await cluster.close()
+
+
+@pytest.fixture
+async def raft(tmp_path):
+    server = Server()
+    server.clock = FakeClock(time.time())
+    async with on_raft(server, tmp_path):
+        yield await server.start()
 
 
 async def test_a_single_node_is_a_cluster(raft):

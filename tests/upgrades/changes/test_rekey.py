@@ -13,7 +13,7 @@ from caveau.storage.snapshots import unpack
 from caveau.storage.snapshots.state import open_reader
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.support.peers import free_port, server_at
-from caveau.tests.support.released import V0_5
+from caveau.tests.support.released import V0_5, V0_7
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Api, Release, compared_with
@@ -115,11 +115,11 @@ def test_a_standby_follows_rekeys_even_while_it_is_unreachable(release, nodes):
     nodes.assert_serves(standby)
 
 
-@compared_with(V0_5)
+@compared_with(V0_7)
 def test_a_standby_of_either_release_follows_a_rekey(release, nodes):
     nodes.start(Release(CURRENT), "a")
     standby = nodes.start(release, "b")
-    assert bool(nodes.rekey()) != release.is_current
+    assert not nodes.rekey()
     nodes.assert_serves(standby)
 
 

@@ -74,3 +74,9 @@ def test_it_gets_a_snapshot_in_which_it_is_a_learner_instead_of_the_log(leader, 
 
 def test_a_node_with_a_new_id_gets_the_log(leader):
     assert append_requests(report_empty_log(leader, "d"), "d") == [(1, [2, 3])]
+
+
+def test_a_disk_id_is_not_recorded_for_a_member_that_has_changed_meanwhile(leader):
+    member = leader.raft.log.configuration.find("d")
+    commit(leader, membership.record_disk_id(member, "new"), membership.record_disk_id(member, "old"))
+    assert [server.disk_id for server in leader.raft.log.configuration.servers] == ["", "", "", "new"]

@@ -1,0 +1,84 @@
+"""A member is one disk: another disk with its node ID neither votes nor receives entries."""
+
+from __future__ import annotations
+
+import asyncio
+
+import pytest
+from caveau.server.cluster.disk_id import DISK_ID_FILE_NAME
+from caveau.storage.raft.interface import Server
+from caveau.storage.raft.repair import force
+from caveau.tests.support.waiting import eventually
+
+from .members import cluster
+from .test_cluster import wait_for_leader
+from .test_returning_members import start_again
+
+pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+
+
+async def restart(nodes, position, folder, key):
+    node = await start_again(nodes, position, folder, nodes[position].cluster.address)
+    await node.seal.unseal(key)
+    return node
+
+
+async def replace_disk(nodes, position, folder, key):
+    await nodes[position].stop()
+    new = await start_again(nodes, position, folder / "new", nodes[position].cluster.address)
+    await new.join(nodes[0], key)
+    await nodes[0].cluster.promote(new.cluster.node)
+    return new
+
+
+async def test_an_old_disk_does_not_help_to_undo_a_write(tmp_path):
+    async with cluster(tmp_path, *"abc", patience=1) as (nodes, key):
+        a, b, c = *nodes[:2], await replace_disk(nodes, 2, tmp_path, key)
+        await b.stop()
+        await a.cluster.write({"some/key": b"new"})
+        await c.stop()
+        await a.stop()
+        b, old = await restart(nodes, 1, tmp_path, key), await restart(nodes, 2, tmp_path, key)
+        await asyncio.sleep(10)
+        assert (b.is_leader, old.is_leader) == (False, False)
+        a = await restart(nodes, 0, tmp_path, key)
+        assert await (await wait_for_leader(a, b)).cluster.read("some/key") == b"new"
+        await eventually(lambda: old.cluster.engine.status.removed)
+        assert await old.store.get("some/key") is None
+
+
+@pytest.mark.parametrize("has_lost_its_log", [False, True])
+async def test_a_member_that_missed_a_replacement_follows_the_new_disk(tmp_path, has_lost_its_log):
+    async with cluster(tmp_path, *"abcd", patience=1) as (nodes, key):
+        await nodes[3].stop()
+        await nodes[0].cluster.demote("c")  # so that the others keep their quorum
+        new = await replace_disk(nodes, 2, tmp_path, key)
+        await nodes[0].cluster.engine.transfer_leadership("c")
+        await (await wait_for_leader(new)).cluster.write({"some/key": b"new"})
+        if has_lost_its_log:
+            await asyncio.to_thread(lambda: next(tmp_path.glob("d/*.wal")).write_bytes(b""))
+        late = await restart(nodes, 3, tmp_path, key)
+        await eventually(lambda: late.cluster.read("some/key"))
+        await eventually(lambda: late.cluster.engine.leader == new.cluster.engine.leader)
+
+
+async def test_a_member_with_a_damaged_disk_id_stays_a_member(tmp_path):
+    async with cluster(tmp_path, *"abc") as (nodes, key):
+        await nodes[2].stop()
+        file = tmp_path / "c" / DISK_ID_FILE_NAME
+        await asyncio.to_thread(lambda: file.write_bytes(b"0000" + file.read_bytes()[4:]))
+        await nodes[0].cluster.write({"some/key": b"new"})
+        c = await restart(nodes, 2, tmp_path, key)
+        await eventually(lambda: c.cluster.read("some/key"))
+
+
+async def test_the_leader_records_the_disks_again_after_a_recovery(tmp_path):
+    async with cluster(tmp_path, *"ab", patience=1) as (nodes, key):
+        before = nodes[0].cluster.engine.status.configuration.servers
+        assert all(server.disk_id for server in before)
+        for node in reversed(nodes):
+            await node.stop()
+            await asyncio.to_thread(force, node.store.settings.path, [Server(s.id, s.address) for s in before])
+        for position in range(2):
+            await restart(nodes, position, tmp_path, key)
+        await eventually(lambda: nodes[0].cluster.engine.status.configuration.servers == before)

@@ -1,0 +1,119 @@
+"""Old disks, join tokens and challenges no longer admit a node, and a lockdown is harder to disturb."""
+
+import asyncio
+import os
+import signal
+from base64 import b64decode
+
+import pytest
+from caveau.framework.tls.certificates import new_key
+from caveau.server.cluster import proof
+from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.released import V0_7
+from caveau.tests.support.waiting import until
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+from .comparison import CURRENT, Release, compared_with
+from .test_rekey import ONE_SHARE, RAFT, Nodes
+
+pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_7)]
+
+PATH = "sys/storage/raft"
+
+
+@pytest.fixture
+def nodes(release, tmp_path):
+    with Nodes(tmp_path, RAFT) as nodes:
+        nodes.start(release, "a")
+        yield nodes
+
+
+def start_lockdown(nodes):
+    return nodes.first.call("POST", "sys/lockdown", {"keys": [nodes.key], **ONE_SHARE})
+
+
+def lock_down(nodes):
+    new = start_lockdown(nodes).data
+    nodes.first.write(new["verification_path"], {"key": new["keys"][0], "nonce": new["verification_nonce"]})
+    nodes.key = new["keys"][0]
+    return new["root_token"]
+
+
+def is_admitted(api, node, token_name, secret):
+    key = proof.encode(new_key().public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo))
+    claims = {"server_id": node, "cluster_addr": f"127.0.0.1:{free_port()}", "non_voter": True, "public_key": key}
+    answer = {"answer": proof.prove(secret, "node", *claims.values()), "token": token_name}
+    return api.call("POST", f"{PATH}/bootstrap/answer", claims | answer).ok
+
+
+def test_offboarding_ends_a_join_token_but_logging_out_does_not(release, nodes):
+    api, tokens = nodes.first, {}
+    api.policy("operator", {"sys/*": ["update", "sudo"]})
+    for name in ("ann", "bob"):
+        auth = api.log_in(name, token_policies="operator")
+        tokens[name] = proof.parse_token(api.write(f"{PATH}/join-token", {}, auth["client_token"]).data["join_token"])
+        api.write("auth/token/revoke-self", {}, auth["client_token"])
+    api.write(f"identity/entity/id/{auth['entity_id']}/offboard")
+    admitted = [name for name, token in tokens.items() if is_admitted(api, name, *token)]
+    assert "ann" in admitted
+    with release.fixed():
+        assert "bob" not in admitted
+
+
+def test_a_lockdown_ends_challenges_and_the_ca_but_keeps_its_standby(release, nodes):
+    def solve_challenge(node):
+        challenge = api.write(f"{PATH}/bootstrap/challenge", {"server_id": node}).data["challenge"]
+        return asyncio.run(ShamirSeal(bytes.fromhex(nodes.key)).unwrap(b64decode(challenge)))
+
+    api, standby = nodes.first, nodes.start(Release(CURRENT), "b")
+    old_ca, old_secret = api.read(f"{PATH}/authority")["fingerprint"], solve_challenge("old")
+    token = lock_down(nodes)
+    until(lambda: standby.call("POST", "cubbyhole/a", {"a": "1"}, token).ok and standby.accepts(token))
+    assert is_admitted(api, "new", "", solve_challenge("new"))
+    trusted, admits_old_share = api.read(f"{PATH}/authority", token).values(), is_admitted(api, "old", "", old_secret)
+    with release.fixed():
+        assert old_ca not in trusted
+    with release.fixed():
+        assert not admits_old_share
+
+
+def test_a_lockdown_needs_hashed_tokens_and_a_token_to_cancel_it(release, nodes, tmp_path):
+    api = nodes.first
+    api.write("sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "audit.log")}})
+    api.write("sys/auth/token/tune", {"audit_non_hmac_response_keys": ["display_name"]})
+    assert start_lockdown(nodes).ok
+    cancelled = api.call("DELETE", "sys/rekey/init", token="")
+    api.require("DELETE", "sys/rekey/init")
+    api.write("sys/rekey/init", ONE_SHARE, "")
+    api.require("DELETE", "sys/rekey/init", token="")
+    api.write("sys/auth/token/tune", {"audit_non_hmac_response_keys": ["id"]})
+    for reply in (cancelled, start_lockdown(nodes)):
+        with release.fixed():
+            assert not reply.ok
+
+
+@pytest.mark.long
+def test_a_replaced_disk_is_rejected_but_a_restarted_one_is_not(release, nodes, tmp_path):
+    def restart(api):
+        os.kill(api.server.pid, signal.SIGKILL)
+        return nodes.start(release, "b")
+
+    api, data = nodes.start(release, "b"), tmp_path / "b/data"
+    old = data.rename(tmp_path / "old")
+    data.mkdir(mode=0o700)
+    (data / "node-id").write_bytes((old / "node-id").read_bytes())
+    api = restart(api)
+    api.write(f"{PATH}/join", {"leader_api_addr": nodes.first.server.address, "non_voter": True})
+    api.write("sys/unseal", {"key": nodes.key})
+    nodes.assert_serves(api)
+    api = restart(api)
+    api.write("sys/unseal", {"key": nodes.key})
+    nodes.assert_serves(api)
+    data.rename(tmp_path / "new")
+    old.rename(data)
+    api = restart(api)
+    api.call("POST", "sys/unseal", {"key": nodes.key})
+    until(lambda: api.call("GET", "sys/health").status == 530 or api.accepts(api.server.token))
+    with release.fixed():
+        assert not api.accepts(api.server.token)
