@@ -1,0 +1,263 @@
+"""A seeded search for faults in joining, sealing, removal and the replacement of disks and keys.
+
+An operator performs random operations among crashes and partitions, while a client writes. Any operation may fail. The
+search checks that no acknowledged write is lost, that a removed disk receives none, and that an unsealed majority
+serves once the faults have ended.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import random
+from dataclasses import dataclass
+from itertools import count
+from math import inf
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+from caveau.tests.simulation.sockets import Network
+
+from .servers import Node, ThreeServers
+
+_RAFT = "sys/storage/raft"
+_ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
+_PAUSE_SECONDS = 0.0, 0.1, 1.0, 4.0, 4.0
+_PATIENCE_SECONDS = 8.0
+_RECOVERY_SECONDS = 60.0
+
+
+class Violation(AssertionError):
+    pass
+
+
+@dataclass
+class _Disk:
+    """``home`` has a node's configuration and data. At ``removed_at``, it had certainly ceased to be a member."""
+
+    home: Path
+    removed_at: float = inf
+
+    def find(self, *texts: str) -> list[str]:
+        """Return the texts that are in its files. Storage keys are not encrypted."""
+        content = b"".join(path.read_bytes().rstrip(b"\0") for path in self.home.glob("data/*") if path.is_file())
+        return [text for text in texts if text.encode() in content]
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()
+
+
+class MembershipSearch:
+    """``history`` describes the operations so far."""
+
+    def __init__(self, servers: ThreeServers, rng: random.Random) -> None:
+        self.history: list[str] = []
+        self._rng, self._numbers = rng, count()
+        self._nodes = [*servers.nodes.values(), *map(servers.add_spare, "de"[: rng.randrange(3)])]
+        self._disks = {node: [_Disk(node.home)] for node in self._nodes}  # the last one may be a member
+        self._keys, self._tokens = [servers.key], [self._nodes[0].token]  # newest first
+        self._awaiting_key_holder: set[Node] = set()
+        self._sent_at: dict[str, float] = {}  # of each acknowledged write
+        for node in self._nodes:
+            node.retries_join = False
+
+    async def run(self, steps: int) -> None:
+        """Raises Violation."""
+        weights = {
+            self._join_with_shares: 3, self._join_with_token: 3, self._return_old_disk: 4, self._remove: 1,
+            self._promote: 1, self._demote: 1, self._seal: 1, self._step_down: 3, self._rekey: 1, self._lock_down: 1,
+            self._crash: 2, self._crash_leader: 1, self._restart: 3, self._partition: 1, self._end_faults: 3,
+        }  # fmt: skip
+        await self._nodes[0].write("sys/mounts/kv", type="kv")
+        client = asyncio.create_task(self._keep_writing())
+        try:
+            for operation in [*self._rng.choices([*weights], [*weights.values()], k=steps), self._end_faults]:
+                node = self._rng.choice(self._nodes)
+                self._note(f"{operation.__name__.replace('_', ' ').strip()} ({node.name})")
+                await operation(node)
+                await asyncio.sleep(self._rng.choice(_PAUSE_SECONDS))
+        finally:
+            client.cancel()
+            await asyncio.wait([client])
+            Network.current.partition(())
+
+    def _note(self, event: str) -> None:
+        self.history.append(f"{_now():.3f} {event}")
+
+    # Requests
+
+    async def _send(self, node: Node | None, path: str, method: str = "POST", **body: Any) -> Any:
+        """Send a request, by default to any unsealed node. Returns the response if it has succeeded, or else None."""
+        node = node or self._rng.choice([each for each in self._nodes if each.is_unsealed] or self._nodes)
+        try:
+            async with asyncio.timeout(_PATIENCE_SECONDS):
+                for token in tuple(self._tokens):  # it may be unknown whether a lockdown has taken effect
+                    status, response = await node.request(method, path, body or None, token)
+                    if status != 403:
+                        break
+        except (TimeoutError, aiohttp.ClientError):
+            status, response = 0, "no response"
+        if not path.startswith(("kv", "sys/unseal")):
+            self._note(f"    {path} on {node.name}: {status} {'' if 200 <= status < 300 else response}")
+        return {"status": status} | (response.get("data") or response) if 200 <= status < 300 else None
+
+    async def _write(self) -> bool:
+        name, sent_at = f"write-{next(self._numbers):05}", _now()
+        if await self._send(None, f"kv/{name}", v="1"):
+            self._sent_at[name] = sent_at
+        return name in self._sent_at
+
+    async def _keep_writing(self) -> None:
+        while True:
+            await self._write()
+            await asyncio.sleep(self._rng.uniform(0.2, 2.0))
+
+    async def _unseal(self, node: Node) -> None:
+        """Try all keys, because the node may have missed a rekey."""
+        for key in self._keys:
+            if node.is_unsealed or await self._send(node, "sys/unseal", key=key):
+                return
+
+    # Disks
+
+    async def _boot(self, node: Node, disk: _Disk) -> None:
+        await self._crash(node)
+        node.home = disk.home
+        await node.start()
+
+    async def _join(self, node: Node, **options: Any) -> None:
+        """Start a node on an empty disk, and join it. If it receives no data, its previous disk is still its own."""
+        disks = self._disks[node]
+        disk = _Disk(disks[0].home.with_name(f"{node.name}-{next(self._numbers)}"))
+        await self._boot(node, disk)
+        await asyncio.sleep(self._rng.choice(_PAUSE_SECONDS))
+        target = self._rng.choice([each for each in self._nodes if each.is_unsealed] or self._nodes)
+        non_voter = self._rng.random() < 0.15
+        if await self._send(node, f"{_RAFT}/join", leader_api_addr=target.url, non_voter=non_voter, **options):
+            if options:
+                self._awaiting_key_holder.add(node)
+            else:
+                await self._unseal(node)
+            await asyncio.sleep(self._rng.choice(_PAUSE_SECONDS[1:]))
+        if not node.raft_status.configuration.servers:
+            await self._crash(node)
+            return
+        self._note(f"    {disk.home.name} has replaced {disks[-1].home.name}")
+        disks[-1].removed_at = min(disks[-1].removed_at, _now())
+        disks.append(disk)
+
+    async def _join_with_shares(self, node: Node) -> None:
+        await self._join(node)
+
+    async def _join_with_token(self, node: Node) -> None:
+        if created := await self._send(None, f"{_RAFT}/join-token"):
+            await self._remove(node)  # a token replaces no voter
+            await self._join(node, join_token=created["join_token"])
+
+    async def _return_old_disk(self, _: Node) -> None:
+        if old := [(node, disk) for node, disks in self._disks.items() for disk in disks[:-1]]:
+            node, disk = self._rng.choice(old)
+            self._note(f"    {node.name} starts on {disk.home.name}")
+            await self._boot(node, disk)
+            await self._unseal(node)
+
+    # Members and keys
+
+    async def _remove(self, node: Node) -> None:
+        if await self._send(None, f"{_RAFT}/remove-peer", server_id=node.name):
+            disk = self._disks[node][-1]
+            disk.removed_at = min(disk.removed_at, _now())
+
+    async def _promote(self, node: Node) -> None:
+        await self._send(None, f"{_RAFT}/promote", server_id=node.name)
+
+    async def _demote(self, node: Node) -> None:
+        await self._send(None, f"{_RAFT}/demote", server_id=node.name)
+
+    async def _seal(self, node: Node) -> None:
+        await self._send(node, "sys/seal")
+
+    async def _step_down(self, _: Node) -> None:
+        await self._send(None, "sys/step-down")
+
+    async def _rekey(self, _: Node) -> None:
+        await self._send(None, "sys/rotate/root/init", "DELETE")
+        if started := await self._send(None, "sys/rotate/root/init", **_ONE_SHARE, require_verification=True):
+            for key in self._keys:
+                if new := await self._send(None, "sys/rotate/root/update", key=key, nonce=started["nonce"]):
+                    return await self._activate(new)
+        return None
+
+    async def _lock_down(self, _: Node) -> None:
+        for key in self._keys:
+            if new := await self._send(None, "sys/lockdown", **_ONE_SHARE, keys=[key]):
+                self._tokens.insert(0, new["root_token"])
+                return await self._activate(new)
+        return None
+
+    async def _activate(self, new: dict[str, Any]) -> None:
+        """Verify a new key, and sometimes crash the leader meanwhile."""
+        self._keys.insert(0, key := new["keys"][0])
+        async with asyncio.TaskGroup() as group:
+            group.create_task(self._send(None, "sys/rotate/root/verify", key=key, nonce=new["verification_nonce"]))
+            if self._rng.random() < 0.4:
+                await asyncio.sleep(10 ** self._rng.uniform(-2.5, 0.3))
+                await self._crash_leader(self._nodes[0])
+
+    # Faults
+
+    async def _crash(self, node: Node) -> None:
+        self._awaiting_key_holder.discard(node)
+        await node.crash()
+
+    async def _crash_leader(self, fallback: Node) -> None:
+        node = next((each for each in self._nodes if each.is_running and each.raft_status.role == "leader"), fallback)
+        self._note(f"    {node.name} crashes")
+        await self._crash(node)
+
+    async def _restart(self, fallback: Node) -> None:
+        node = self._rng.choice([each for each in self._nodes if not each.is_running] or [fallback])
+        self._note(f"    {node.name} starts")
+        await self._boot(node, self._disks[node][-1])
+        await self._unseal(node)
+
+    async def _partition(self, node: Node) -> None:
+        other = self._rng.choice(self._nodes)
+        self._note(f"    together with {other.name}")
+        Network.current.partition((node.machine, other.machine))
+
+    # Checks
+
+    async def _end_faults(self, _: Node) -> None:
+        Network.current.partition(())
+        for node, disks in self._disks.items():
+            if not node.is_running or node.home != disks[-1].home:
+                await self._boot(node, disks[-1])
+        for disk in (disk for disks in self._disks.values() for disk in disks):
+            later = [name for name, sent_at in self._sent_at.items() if sent_at > disk.removed_at]
+            if later and (received := await asyncio.to_thread(disk.find, *later)):
+                raise Violation(f"the removed disk {disk.home.name} has received {received[0]}")
+        acknowledged = set(self._sent_at)
+        if lost := acknowledged - await self._wait_for_service():
+            raise Violation(f"the acknowledged {min(lost)} is lost")
+
+    async def _wait_for_service(self) -> set[str]:
+        """Unseal a majority, wait until the cluster accepts a write, and return the names of all stored ones."""
+        deadline = _now() + _RECOVERY_SECONDS
+        while _now() < deadline:
+            for node in self._nodes:
+                if node not in self._awaiting_key_holder or not self._sees_unsealed_majority(node):
+                    await self._unseal(node)
+            if await self._write() and (listing := await self._send(None, "kv", "LIST")):
+                return set(listing["keys"])
+            await asyncio.sleep(1)
+        for node in self._nodes:
+            self._note(f"{node.raft_status}\n{node.log[-2000:]}")
+        roles = (f"{n.name} is {'an un' if n.is_unsealed else 'a '}sealed {n.raft_status.role}" for n in self._nodes)
+        raise Violation(f"an unsealed majority does not serve: {', '.join(roles)}")
+
+    def _sees_unsealed_majority(self, node: Node) -> bool:
+        status = node.raft_status
+        unsealed = {each.name for each in self._nodes if each.is_unsealed and each.name in status.connected}
+        return 2 * sum(voter.id in unsealed for voter in status.configuration.voters) > len(status.configuration.voters)
