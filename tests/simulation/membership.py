@@ -25,6 +25,7 @@ _ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 _PAUSE_SECONDS = 0.0, 0.1, 1.0, 4.0, 4.0
 _PATIENCE_SECONDS = 8.0
 _RECOVERY_SECONDS = 60.0
+_OUTAGE_SECONDS = 12.0
 
 
 class Violation(AssertionError):
@@ -65,9 +66,9 @@ class MembershipSearch:
     async def run(self, steps: int) -> None:
         """Raises Violation."""
         weights = {
-            self._join_with_shares: 3, self._join_with_token: 3, self._return_old_disk: 4, self._remove: 1,
+            self._join_with_shares: 3, self._join_with_token: 4, self._return_old_disk: 4, self._remove: 1,
             self._promote: 1, self._demote: 1, self._seal: 1, self._step_down: 3, self._rekey: 1, self._lock_down: 1,
-            self._crash: 2, self._crash_leader: 1, self._restart: 3, self._partition: 1, self._end_faults: 3,
+            self._crash: 2, self._crash_leader: 1, self._restart: 3, self._partition: 1, self._end_faults: 1,
         }  # fmt: skip
         await self._nodes[0].write("sys/mounts/kv", type="kv")
         client = asyncio.create_task(self._keep_writing())
@@ -77,6 +78,9 @@ class MembershipSearch:
                 self._note(f"{operation.__name__.replace('_', ' ').strip()} ({node.name})")
                 await operation(node)
                 await asyncio.sleep(self._rng.choice(_PAUSE_SECONDS))
+                if _now() > max(self._sent_at.values(), default=inf) + _OUTAGE_SECONDS:
+                    self._note("end faults, because no operation succeeds without a leader")
+                    await self._end_faults(node)
         finally:
             client.cancel()
             await asyncio.wait([client])
@@ -241,13 +245,18 @@ class MembershipSearch:
         acknowledged = set(self._sent_at)
         if lost := acknowledged - await self._wait_for_service():
             raise Violation(f"the acknowledged {min(lost)} is lost")
+        for _change in range(2):  # It must also serve under other leaders.
+            await asyncio.sleep(1.5)
+            await self._send(None, "sys/step-down")
+            await self._wait_for_service()
 
     async def _wait_for_service(self) -> set[str]:
         """Unseal a majority, wait until the cluster accepts a write, and return the names of all stored ones."""
-        deadline = _now() + _RECOVERY_SECONDS
-        while _now() < deadline:
+        began = _now()
+        while _now() < began + _RECOVERY_SECONDS:
             for node in self._nodes:
-                if node not in self._awaiting_key_holder or not self._sees_unsealed_majority(node):
+                is_needed = _now() > began + _OUTAGE_SECONDS and not self._sees_unsealed_majority(node)
+                if is_needed or node not in self._awaiting_key_holder:
                     await self._unseal(node)
             if await self._write() and (listing := await self._send(None, "kv", "LIST")):
                 return set(listing["keys"])
