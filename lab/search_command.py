@@ -46,9 +46,7 @@ def run_search(run: Invocation) -> int:
     if trial is None:
         return run.echo(f"No violation of safety or progress in {count:,} experiments.")
     text = f"# Run this experiment with -seed={trial.seed}\n{trial.text}"
-    paragraphs = describe_run(trial.run)
-    paragraphs.insert(1 if trial.run.violations else 0, indent(text, "    "))
-    run.echo("\n\n".join(paragraphs))
+    run.echo("\n\n".join([*describe_run(trial.run), indent(text, "    ")]))
     if path:
         path.write_text(f"{text}\n", encoding="utf-8")
         run.echo(f"\nTo repeat this run: caveau lab -seed={trial.seed} {path}")

@@ -115,7 +115,7 @@ class Kind:
     obtained_by: str
     revoked_by: Collection[Event] = ()
     revoke: Callable[[CredentialRevoker, Revocation], Awaitable[None]] | None = None
-    revoke_all: Callable[[Store, TokenStore, Sequence[str]], Awaitable[None]] | None = None
+    revoke_all: Callable[[Store, TokenStore, Sequence[str]], Awaitable[object]] | None = None
     folder: str = ""
     invalid_after: Collection[Event] = ()
     suspended_by: Collection[Event] = ()

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import nullcontext
+from contextlib import AsyncExitStack
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -67,8 +67,9 @@ class Lockdown:
         await self._suspend()  # so that nobody can create tokens faster than they are revoked
         try:
             entries = {PENDING_KEY: root_token_hash.encode()}
-            async with self._raft_ca.replacing_leaked_ca() if self._raft_ca else nullcontext({}) as ca_entries:
-                await self._seal.root_key.replace_with_shares(secret, config, entries | ca_entries)
+            async with AsyncExitStack() as stack:
+                entries |= await stack.enter_async_context(self._raft_ca.replacing_leaked_ca()) if self._raft_ca else {}
+                await self._seal.root_key.replace_with_shares(secret, config, entries)
         finally:
             self._seal.cancel_operations()
             try:

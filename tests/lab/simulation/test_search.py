@@ -64,7 +64,7 @@ def test_a_lack_of_progress_fails_a_file_only_on_request(
     path = tmp_path / "experiment.txt"
     path.write_text(f"{LARGE_WRITES}\nat 3s: end\n{statements}")
     assert main(["lab", *flags.split(), str(path)]) == exit_code
-    assert message in "".join(capsys.readouterr())
+    assert message in "\n" + "".join(capsys.readouterr())
 
 
 def test_the_search_expects_progress():
