@@ -137,7 +137,8 @@ class Visitor:
 
         environment = environment_without(self._state.names)
         if project.compose:
-            update_containers(Compose(project, self._processes, environment), self._state, save_progress, held)
+            compose = Compose(project, self._processes, environment)
+            announce(project.directory, update_containers(compose, self._state, save_progress, held))
         self._state = self._state._replace(proof=Proof(), update=Update())
         if project.command:
             self._processes.run(project, project.command, environment)

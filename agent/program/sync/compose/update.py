@@ -5,7 +5,6 @@ from __future__ import annotations
 import time
 from collections.abc import Callable, Collection
 
-from ..delivery import announce
 from ..errors import ProjectError
 from ..state import Proof, State, Update
 from .client import Compose
@@ -16,9 +15,12 @@ WATCH_SECONDS = 5  # "up -d" succeeds even if a service rejects its new value an
 _PASSIVE_PULL_POLICIES = (None, "missing", "if_not_present", "never")
 
 
-def update_containers(compose: Compose, state: State, save: Callable[[Update], None], lock: int) -> None:
-    """``save`` must make the progress durable. Raises ProjectError unless the containers have the delivered values."""
-    directory, result = compose.project.directory, survey(compose, state)
+def update_containers(compose: Compose, state: State, save: Callable[[Update], None], lock: int) -> str:
+    """Return a line for the log. Raises ProjectError unless the containers have the delivered values.
+
+    ``save`` must make the progress durable.
+    """
+    result = survey(compose, state)
     save(update := _assign_changes(compose, state, result))
     if result.obstacles:
         if waiting := _waiting_for_owner(compose, state.proof, update, result):
@@ -29,13 +31,13 @@ def update_containers(compose: Compose, state: State, save: Callable[[Update], N
                 f'than the secret.\n{result.explanation}\nRun "up -d" as you usually do. If this message stays, add: '
                 f"--force-recreate {' '.join(services)}",
             )
-    elif not result.wanted:
+        return "The containers have the change."
+    if not result.wanted:
         advice = 'Start them with "up -d", because "start" keeps the old variables.'
-        announce(directory, f"No services are running, so none were recreated. {advice}")
-    elif update.starting or any(_is_affected(each, state.proof, update, result) for each in result.containers):
-        _bring_up(compose, update, result, save, lock)
-    else:
-        announce(directory, "No container needs to be recreated.")
+        return f"No services are running, so none were recreated. {advice}"
+    if update.starting or any(_is_affected(each, state.proof, update, result) for each in result.containers):
+        return _bring_up(compose, update, result, save, lock)
+    return "No container needs to be recreated."
 
 
 def _assign_changes(compose: Compose, state: State, result: Survey) -> Update:
@@ -79,7 +81,7 @@ def _waiting_for_owner(compose: Compose, proof: Proof, update: Update, result: S
     ]
 
 
-def _bring_up(compose: Compose, update: Update, result: Survey, save: Callable[[Update], None], lock: int) -> None:
+def _bring_up(compose: Compose, update: Update, result: Survey, save: Callable[[Update], None], lock: int) -> str:
     services, model = services_of(result.wanted), result.model
     jobs = {job for service in services for job in model.jobs_of(service)}
     # A service that was failing before, and that this update does not replace, is not its failure.
@@ -106,7 +108,7 @@ def _bring_up(compose: Compose, update: Update, result: Survey, save: Callable[[
         raise ProjectError("command", f"These services have not run since the update: {', '.join(failed)}. {advice}")
     before = {container.id for container in result.containers}
     recreated = services_of(container for container in containers if container.id not in before)
-    announce(compose.project.directory, f"Recreated {', '.join(recreated) or 'no container'}.")
+    return f"Recreated {', '.join(recreated) or 'no container'}."
 
 
 def _watch(compose: Compose, services: Collection[str], excused: Collection[str]) -> tuple[list[Container], list[str]]:
