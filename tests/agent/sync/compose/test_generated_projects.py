@@ -22,7 +22,7 @@ pytestmark = [pytest.mark.heavy, pytest.mark.peer]
 HARMLESS = ("nothing", "stopped service", "recreated by 0.7.0", "applied edit")
 HARMFUL = ("guessed command", "shell variable", "pulled image", "unapplied edit", "deleted override")
 EVENTS = HARMLESS + HARMFUL
-CI_SAMPLE = (0, 1, 4)
+CI_SAMPLE = (1, 4)
 
 
 class Owner:

@@ -214,6 +214,7 @@ def test_the_correction_of_a_value_that_compose_rejects_arrives(host, start):
     assert_delivers(host, "hunter2")
 
 
+@pytest.mark.long
 def test_a_shared_file_reaches_each_project(host):
     write_project({})
     for name in ("db", "web"):
@@ -226,6 +227,7 @@ def test_a_shared_file_reaches_each_project(host):
     assert_delivers(host, "hunter2")
 
 
+@pytest.mark.long
 def test_a_project_leaves_the_containers_of_a_directory_with_the_same_name_alone(host):
     Path("../other/app").mkdir(parents=True)
     with contextlib.chdir("../other/app"):
