@@ -179,6 +179,12 @@ class Request:
         ``source`` is the parameter from which the handler took it, or "" for a default. Raises PermissionDenied.
         """
 
+    def authorize_spelling(self, name: str, values: list[str]) -> None:
+        """Raise PermissionDenied if the policy denies one of ``values``, to which the handler has converted ``name``.
+
+        Allowed values do not apply, because a rule lists them in the form that its clients send.
+        """
+
     def try_setting(self, trial: Trial) -> None:
         """If the client has asked for advice, run ``trial`` after the commit, and add a warning if it fails."""
 

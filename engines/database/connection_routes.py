@@ -261,9 +261,7 @@ class ConnectionRoutes(LeftoverRoutes):
             else:
                 server = await self._open_with_valid_password(p.name, connection)
             try:
-                for name, value, source in server.derived_settings:
-                    if raw is None or source in details:
-                        req.authorize_parameter(name, value, source)
+                _authorize_settings(req, server, is_new=connection.plugin_name != old.plugin_name)
                 if server.config_error:
                     raise InvalidRequest(server.config_error)
                 # Its old name counts even in a plugin that uses new names, because it guards security options.
@@ -417,3 +415,13 @@ class RootPasswordRotator(PasswordRotator[Connection]):
         """
         assert isinstance(account, DatabaseAccount)
         self.engine.update_cached_settings(name, account.server, record)
+
+
+def _authorize_settings(req: Request, server: DatabaseServer, *, is_new: bool) -> None:
+    """Apply the policy to what the plugin derives. Stored settings count only if the plugin is new to them."""
+    for name, value, source in server.derived_settings:
+        if is_new or source in req.data:
+            req.authorize_parameter(name, value, source)
+    for name, value in server.converted_settings:
+        if is_new or name in req.data:
+            req.authorize_spelling(name, value)

@@ -25,7 +25,7 @@ from .ca_generation import (
 from .certificate_builder import CertificateTemplate
 from .fields import CertificateFormatFields, FormatFields, KeyFields, PathIssuer
 from .lifetimes import Lifetime, limit_to_issuer_expiry
-from .names import authorize_addresses
+from .names import authorize_sans
 from .signature_algorithms import algorithm
 from .x509_extensions import key_usage, usage_names
 
@@ -81,7 +81,10 @@ class IntermediateRoutes(CaGenerationBase):
         ancestors = None if p.use_csr_values else authorities.chain(issuer)
         subject, requested = build_ca_subject(p, [csr.name], csr.subject_names, ancestors)
         csr_common_name = "" if p.use_csr_values or p.common_name else csr.subject_names.common_name
-        authorize_addresses(req, p, csr_common_name)
+        if not p.use_csr_values or csr.alternative_names is None:
+            authorize_sans(req, alt_names=p.alt_names)
+        if not (p.use_csr_values or p.exclude_cn_from_sans):
+            authorize_sans(req, common_name=p.common_name, csr=csr_common_name)
         if csr_common_name:
             req.authorize_parameter("common_name", [csr_common_name])
         if p.use_csr_values:
@@ -137,7 +140,7 @@ class IntermediateRoutes(CaGenerationBase):
         responses.check_format(p.format, is_csr=True)
         authorities, key = await self.resolve_key(await self.authorities(req.storage), p, exported)
         subject, names = build_ca_subject(p, authorities.subjects(key))
-        authorize_addresses(req, p)
+        authorize_sans(req, alt_names=p.alt_names)
         extensions = [*names]
         if p.add_basic_constraints:
             extensions.append((x509.BasicConstraints(True, None), True))

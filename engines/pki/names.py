@@ -246,11 +246,16 @@ def requested_names(p: Any) -> Names:
     )
 
 
-def authorize_addresses(req: Request, p: Any, csr_common_name: str = "") -> None:
-    """Apply the policy for ``ip_sans`` to the addresses in other parameters, which Vault does not turn into IP SANs."""
-    sources = {"alt_names": p.alt_names.split(",", MAX_NAMES)}
-    if not p.exclude_cn_from_sans:
-        sources |= {"common_name": [p.common_name], "csr": [csr_common_name]}
-    for source, texts in sources.items():
-        if addresses := [text for text in map(str.strip, texts) if ip_address(text) is not None]:
-            req.authorize_parameter("ip_sans", addresses, source)
+def authorize_sans(req: Request, **sources: str) -> None:
+    """Apply the policy to the SANs that Vault would not derive. ``sources`` has the parameters that become SANs.
+
+    An address counts as ``ip_sans``. Conversion to ASCII can produce a denied name, such as from full-width letters.
+    """
+    for source, value in sources.items():
+        texts = [text.strip() for text in (value.split(",", MAX_NAMES) if source == "alt_names" else [value])]
+        if addresses := {text: address for text in texts if (address := ip_address(text)) is not None}:
+            req.authorize_parameter("ip_sans", list(addresses), source)
+            req.authorize_spelling("ip_sans", [str(address) for address in addresses.values()])
+        if not value.isascii():
+            converted = alternative_names(texts)
+            req.authorize_spelling(source, [*converted.hosts, *converted.emails])

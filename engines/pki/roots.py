@@ -30,7 +30,7 @@ from .intermediates import subordinate_path_length
 from .issuers import describe_default_issuer, set_default
 from .keypairs import check_key
 from .lifetimes import Lifetime, limit_to_issuer_expiry, parse_timestamp
-from .names import authorize_addresses
+from .names import authorize_sans
 from .signature_algorithms import algorithm
 from .store import new_id
 
@@ -198,7 +198,7 @@ class RootRoutes(CaGenerationBase):
         """
         limits = authority_extensions(p, p.max_path_length if p.max_path_length >= 0 else None)
         subject, names = build_ca_subject(p, before.subjects(key), ancestors=(), root_extensions=limits)
-        authorize_addresses(req, p)
+        authorize_sans(req, alt_names=p.alt_names, common_name="" if p.exclude_cn_from_sans else p.common_name)
         validity = self.authority_lifetime(p)
         public, private = key.public, await self.private_key(key)
         extensions = [*limits, *names]

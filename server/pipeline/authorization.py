@@ -15,7 +15,7 @@ from ...framework.storage import ReadView
 from ...framework.wire import INT
 from ...storage.store import Transaction
 from ..access.policy import Decision
-from ..access.policy.parameters import allows_derived
+from ..access.policy.parameters import allows_derived, denies_value
 from ..access.policy.templating import fill_filter_path
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.privileged import root_view, routing_of
@@ -101,6 +101,13 @@ def authorize_derived_parameter(req: CoreRequest, name: str, value: str | list[s
     if rule is not None and not allows_derived(rule, name, value, source, req.data):
         origin = f"the value that {source} sets" if source else "the default value"
         raise PermissionDenied(DENIED, f"The policy does not allow {origin} for the parameter {name}.")
+
+
+def authorize_spelling(req: CoreRequest, name: str, values: list[str]) -> None:
+    """Implement ``Request.authorize_spelling`` with the rule that has allowed the request."""
+    rule = None if req.decision is None else req.decision.rule
+    if rule is not None and denies_value(rule, name, values):
+        raise PermissionDenied(DENIED, f"The policy denies another spelling of this value for the parameter {name}.")
 
 
 def _deny(req: CoreRequest, decision: Decision) -> NoReturn:

@@ -100,6 +100,8 @@ class DatabaseServer(ABC):
     """
     derived_settings: Sequence[tuple[str, list[str], str]] = ()
     """Values that the plugin takes from another setting or supplies itself, as for ``Request.authorize_parameter``."""
+    converted_settings: Sequence[tuple[str, list[str]]] = ()
+    """Settings in the form in which the plugin uses them, as for ``Request.authorize_spelling``."""
     version: str = ""
     """The version of the external plugin, or empty for a built-in one."""
     details_to_store: Mapping[str, Any] | None = None

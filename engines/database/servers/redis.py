@@ -83,6 +83,7 @@ class Redis(DatabaseServer):
         ]
         self._root = RootUser(settings.username, settings.password)
         self.derived_settings = _derived_settings(settings, self._nodes)
+        self.converted_settings = [("host", [host for host, _ in self._nodes])]
         ca_cert = "" if settings.ca_cert == _TERRAFORM_UNSET else settings.ca_cert
         tls = settings.tls or settings.insecure_tls or bool(ca_cert)
         self._tls = tls_context(ca_cert, "ca_cert", insecure=settings.insecure_tls) if tls else None

@@ -20,18 +20,27 @@ def violation(rule: Rule, data: Mapping[str, Any], params: type[Params] | None) 
             return f"parameter {name} is required"
     if data and "*" in rule.denied:
         return "every parameter is denied"
-    parameters = [_as_read(rule, name, data, params) for name in data] if rule.denied or rule.allowed else []
+    parameters = [_as_read(name, data, params) for name in data] if rule.denied or rule.allowed else []
     for name, value, names in parameters:
         for each in names:
             patterns = rule.denied.get(each)
             # A rule may deny one name entirely, so that clients use the other, for which it has a constraint.
             if patterns is None or (not patterns and each != names[0] and _mentions(rule, names[0])):
                 continue
-            if _is_denied(value, patterns) or _means_any(params, name, value, patterns):
+            if (
+                _is_denied(data[name], patterns)
+                or _is_denied(value, patterns)
+                or _means_any(params, name, value, patterns)
+            ):
                 return f"parameter {each} is denied"
-    for _, value, names in parameters if rule.allowed.keys() - {"*"} else ():
+    for name, value, names in parameters if rule.allowed.keys() - {"*"} else ():
         listed = next((each for each in names if each in rule.allowed), None)
-        if "*" not in rule.allowed if listed is None else not _is_allowed(value, rule.allowed[listed]):
+        if listed is None:
+            is_allowed = "*" in rule.allowed
+        else:  # A rule can spell out a whole comma-separated list.
+            patterns = rule.allowed[listed]
+            is_allowed = _is_allowed(data[name] if data[name] in patterns else value, patterns)
+        if not is_allowed:
             return f"parameter {listed or names[0]} is not allowed"
     return ""
 
@@ -41,32 +50,34 @@ def allows_derived(rule: Rule, name: str, value: object, source: str, data: Mapp
 
     Only lists of values apply to a default. A rule that forbids the whole parameter wants the default to be used.
     """
-    denied = rule.denied.get(name)
-    if denied is not None and (denied or source) and _is_denied(value, denied):
+    if denies_value(rule, name, value) or (source and rule.denied.get(name) == ()):
         return False
     source_patterns = rule.allowed.get(source, ())
     if data.get(source) in source_patterns:  # The rule's author has spelled out this very value.
         return True
     if name in rule.allowed:
-        return _is_allowed(value, rule.allowed[name]) or ",".join(_items(value)) in rule.allowed[name]
+        return _is_allowed(value, rule.allowed[name]) or ",".join(_items(value)) in map(str, rule.allowed[name])
     return not (source and rule.allowed) or "*" in rule.allowed or bool(source_patterns)
 
 
-def _as_read(rule: Rule, name: str, data: Mapping[str, Any], params: type[Params] | None) -> tuple[str, Any, list[str]]:
+def denies_value(rule: Rule, name: str, value: object) -> bool:
+    """Return whether the rule lists ``value``, or one of its items, among the denied values of ``name``."""
+    patterns = rule.denied.get(name, ())
+    return bool(patterns) and _is_denied(value, patterns)
+
+
+def _as_read(name: str, data: Mapping[str, Any], params: type[Params] | None) -> tuple[str, Any, list[str]]:
     """Return a parameter with its value, and with the names under which a rule can list it, starting with its own.
 
     A comma-separated string can be a list, of which ``web-*`` must allow every item, not only the first.
     """
-    names, value = [name.lower()], data[name]
-    if params is not None:
-        names += params.aliases_of(name, data)
-        if not any(value in rule.allowed.get(each, ()) for each in names):
-            value = params.split(name, value)
-    return name, value, names
+    if params is None:
+        return name, data[name], [name.lower()]
+    return name, params.split(name, data[name]), [name.lower(), *params.aliases_of(name, data)]
 
 
 def _mentions(rule: Rule, name: str) -> bool:
-    return name in rule.allowed or name in rule.denied
+    return name in rule.allowed or name in rule.denied or name in rule.required
 
 
 def _is_allowed(value: object, patterns: tuple[Pattern, ...]) -> bool:

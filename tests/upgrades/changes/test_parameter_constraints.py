@@ -65,6 +65,22 @@ def test_certificate_names(api, status, exploit):
     exploit("pki/sign/any", csr(f"CN={other}"), limit)
     exploit("pki/sign/any", csr("CN=web,UID=root"), {"csr": [], "user_ids": ["web"]})
     assert status("pki/sign/any", csr(f"CN={own},UID=web"), limit | {"user_ids": ["web"]}) == "allowed"
+    assert status("pki/sign/any", csr("CN=web,UID=web"), {"csr": []}) == "allowed"
+    api.write("pki/roles/csr", role | {"key_type": "any", "use_csr_sans": True})
+    for path, body in {  # The parameter adds no address to what the CSR may choose.
+        "sign/csr": csr(f"CN={own}"),
+        "sign/any": csr("CN=web"),
+        "sign-verbatim/any": csr("CN=web"),
+        "root/sign-intermediate": csr("CN=web") | {"use_csr_values": True},
+        "intermediate/generate/internal": {"key_type": "ec"},
+    }.items():
+        assert status(f"pki/{path}", body | {"common_name": own}, denied={"ip_sans": []}) == "allowed"
+    exploit("pki/sign-verbatim/any", csr("") | {"common_name": other, "exclude_cn_from_sans": True}, limit)
+    exploit("pki/issue/web", {"common_name": f"::ffff:{other}"}, denied={"ip_sans": [other]})
+    for name in ("common_name", "alt_names"):
+        body, denied = {"common_name": "web"}, {name: ["admin.example"]}
+        exploit("pki/issue/web", body | {name: "\uff41dmin.example"}, denied=denied)
+        assert status("pki/issue/web", body | {name: "bücher.example"}, {"*": [], name: ["bü*"]}, denied) == "allowed"
     exploit("pki/root/sign-intermediate", csr("CN=Other"), {"csr": [], "common_name": ["Team"]})
     assert status("pki/root/sign-intermediate", csr("CN=Team"), {"csr": []}) == "allowed"
     exploit("pki/issue/any", {"common_name": "web"}, denied={"key_type": ["rsa"]})
@@ -90,6 +106,8 @@ def test_other_names_of_a_parameter(api, status, exploit):
     exploit(role, {"token_policies": "admin"}, denied={"policies": ["admin"]})
     exploit(role, {"policies": "admin"}, {"policies": []}, {"token_policies": ["admin"]})
     assert status(role, {"token_policies": "web"}, {"token_policies": ["web"]}, {"policies": []}) == "allowed"
+    assert status(role, {"policies": "web,admin"}, {"policies": ["web*"], "token_policies": ["web,admin"]}) == 403
+    assert status(role, {"policies": "web,db"}, {"*": [], "token_policies": ["web,db"]}) == "allowed"
     exploit("auth/token/create", {"lease": "9h"}, {"*": [], "ttl": ["1h"]})
     assert status("auth/token/create", {"ttl": "1h", "lease": ""}, {"*": [], "ttl": ["1h"]}) == "allowed"
     exploit("sys/leases/revoke", {"url_lease_id": "db/creds/a/1"}, denied={"lease_id": ["db/*"]})
@@ -102,6 +120,9 @@ def test_several_redis_hosts(api, status, exploit):
     body = {"plugin_name": "redis-database-plugin", "username": "a", "password": "b", "verify_connection": False}
     exploit(path, body | {"host": "other.example,a.example.com"}, limit)
     exploit(path, body | {"host": "a.example.com:22"}, denied={"port": ["22"]})
+    exploit(path, body | {"host": "a.example.com:6379"}, denied={"host": ["a.example.com"]})
+    assert status(f"{path}2", body | {"host": "a.example.com"}, {"*": [], "port": [6379]}) == "allowed"
+    assert status(path, body | {"host": "a.example.com:6379"}, {"*": [], "host": ["*.com:6379"]}) == "allowed"
     assert status(path, body | {"host": "a.example.com,b.example.com"}, limit) == "allowed"
 
 

@@ -39,6 +39,7 @@ async def test_an_address_in_the_common_name_is_judged_as_an_ip_san(server, cons
 
 @pytest.mark.parametrize(("constraints", "expected"), [
     ('denied_parameters = { ttl = [] }', False),
+    ('denied_parameters = { ttl = [] }\nrequired_parameters = ["lease"]', True),
     ('denied_parameters = { ttl = ["60m"] }', False),
     ('denied_parameters = { ttl = [], lease = ["2h"] }', True),
     ('allowed_parameters = { "*" = [], ttl = ["2h"] }', False),
@@ -46,3 +47,9 @@ async def test_an_address_in_the_common_name_is_judged_as_an_ip_san(server, cons
 ])  # fmt: skip
 async def test_a_constraint_covers_the_former_name(server, constraints, expected):
     assert await is_allowed(server, constraints, "auth/token/create", {"lease": "1h"}) == expected
+
+
+@pytest.mark.parametrize(("name", "expected"), [("\uff41dmin.example", False), ("bücher.example", True)])
+async def test_a_denied_name_covers_its_unicode_spellings(server, name, expected):
+    constraints, body = 'denied_parameters = { common_name = ["admin.*"] }', {"common_name": name, "key_type": "ec"}
+    assert await is_allowed(server, constraints, "pki/root/generate/internal", body) == expected
