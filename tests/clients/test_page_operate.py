@@ -61,7 +61,7 @@ def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, cl
 
         page.wait_for_text(f"{tmp_path}/vault-snapshot-")
         page.click("Edit disk")
-        page.click("Also save a snapshot soon after each change")
+        page.toggle("Also save a snapshot soon after each change")
         page.fill("Mount point", str(tmp_path))
         page.click("Save")
         page.wait_for_text("no disk is mounted")
