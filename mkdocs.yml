@@ -115,6 +115,7 @@ nav:
       - configuration.md
       - server-reference.md
       - backup-reference.md
+      - upgrading-reference.md
       - manual-setup.md
       - compatibility.md
       - advisories.md

@@ -47,7 +47,8 @@ def release(source: Path, version: str) -> Path:
         build_image(source, version, staging / f"{staging.name}-image-{platform.machine()}.tar")
         contents = json.dumps(bill_of_materials(source, version), indent=2)
         (staging / f"{staging.name}.cdx.json").write_text(f"{contents}\n")
-        (staging / "upgrading.md").write_text(LINK.sub(r"\1", (source / "docs" / "upgrading.md").read_text()))
+        steps = "\n".join((source / "docs" / page).read_text() for page in ("upgrading.md", "upgrading-reference.md"))
+        (staging / "upgrading.md").write_text(LINK.sub(r"\1", steps))
         shutil.copy(source / "requirements-server.lock", staging)
         (staging / "SHA256SUMS").write_text("".join(checksums(staging)))
         destination = ROOT / "dist" / staging.name

@@ -106,7 +106,8 @@ def test_a_page_that_a_released_version_names_exists_or_links_to_its_successor(n
 
 def test_only_the_upgrade_guide_mentions_earlier_releases():
     mention = re.compile(r"\b(earlier|older|previous)\s+(releases?|versions?\s+of\s+Caveau)\b", re.I)
-    assert [page.name for page in (ROOT / "README.md", *PAGES) if mention.search(page.read_text())] == ["upgrading.md"]
+    pages = {page.name for page in (ROOT / "README.md", *PAGES) if mention.search(page.read_text())}
+    assert pages == {"upgrading.md", "upgrading-reference.md"}
 
 
 SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",

@@ -17,7 +17,7 @@ from caveau.tests.support.postgresql import cluster
 from caveau.tests.support.waiting import eventually
 
 GUIDE, UPGRADING = (
-    (Path(caveau.__file__).parent / "docs" / page).read_text() for page in ("databases.md", "upgrading.md")
+    (Path(caveau.__file__).parent / "docs" / page).read_text() for page in ("databases.md", "upgrading-reference.md")
 )
 FILES = dict(re.findall(r"<!-- file: (\S+) -->\n```sql\n(.*?)```", GUIDE, re.DOTALL))
 CLOSED = (asyncpg.InterfaceError, asyncpg.PostgresConnectionError, asyncpg.AdminShutdownError, ConnectionError)
