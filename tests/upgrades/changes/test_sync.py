@@ -106,3 +106,26 @@ def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(releas
     sync()
     with release.fixed():
         assert not copy.exists()
+
+
+def test_a_deleted_file_is_written_again_but_not_into_a_vanished_directory(release, sync):
+    assert sync("add", f"-file={KEY}", *FIELD)
+    KEY.unlink()
+    assert sync()
+    assert KEY.read_text() == "hunter1"
+    KEY.parent.rename("unmounted")
+    sync()
+    with release.fixed():
+        assert not KEY.exists()
+
+
+def test_a_backtick_is_delivered_unless_a_shell_would_read_another_value(release, host, sync):
+    read = "sh", "-c", '. ./.env; printf %s "$PW"'
+    assert sync("add", "secret/nas/app")
+    host.rotate("a`b")
+    assert sync()
+    assert subprocess.check_output(read) == b"a`b"
+    host.rotate("it's`b")
+    is_delivered = sync()
+    with release.fixed():
+        assert (is_delivered, subprocess.check_output(read)) == (False, b"a`b")
