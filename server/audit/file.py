@@ -11,10 +11,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
-from ...framework.clock import system_time_ns
 from ...framework.errors import InvalidRequest
 from ...framework.host.paths import is_file
-from ..telemetry.logs.logs import rotated_files
+from ..telemetry.logs.logs import delete_rotated_files, new_rotated_path, rotated_files
 from . import page_cache
 from .device import Device
 from .options import Options
@@ -143,7 +142,7 @@ class FileDevice:
         """
         path = self._path.resolve()  # do not rename a symbolic link
         try:
-            path.rename(path.with_name(f"{path.stem}-{system_time_ns()}{path.suffix}"))
+            path.rename(new_rotated_path(path))
         except OSError as error:  # an oversized file is better than failing requests
             _log.error("failed to rotate audit log %s, so it will keep growing: %s", path, error.strerror)
             self.rotation_error = f"failed to rotate {path}: {error.strerror}"
@@ -152,8 +151,7 @@ class FileDevice:
         self.rotation_error = ""
         self.start_networking()
         if self._keep:
-            for old in rotated_files(path)[: -self._keep]:
-                old.unlink(missing_ok=True)
+            delete_rotated_files(path, keep=self._keep)
 
     def logs(self) -> list[Path]:
         """Return the log and its rotated files, newest first. The list is empty for special files such as /dev/null."""

@@ -25,6 +25,7 @@ from .log_levels import LEVEL_NAMES, LEVELS, display_name
 
 _log = logging.getLogger("caveau.server.logs.logs")
 
+_TIMESTAMP_DIGITS = 19  # nanoseconds since the epoch, in the name of a rotated file
 _TOKEN = re.compile(r"\b(hv[sbr]\.)[A-Za-z0-9_-]{8,}")
 
 
@@ -151,7 +152,7 @@ class RotatingFile(logging.FileHandler):
     def rotate_file(self) -> None:
         """Rename the file with a timestamp suffix, open a new one, and delete the rotated files beyond ``keep``."""
         path = Path(self.baseFilename).resolve()  # do not rename a symbolic link
-        rotated = path.with_name(f"{path.stem}-{system_time_ns()}{path.suffix}")
+        rotated = new_rotated_path(path)
         path.rename(rotated)
         try:
             self._reopen_stream()
@@ -160,8 +161,7 @@ class RotatingFile(logging.FileHandler):
             raise
         self.rotation_error = ""
         if self.keep:
-            for old in rotated_files(path)[: -self.keep if self.keep > 0 else None]:
-                old.unlink(missing_ok=True)
+            delete_rotated_files(path, keep=max(self.keep, 0))
 
     def _reopen_stream(self) -> None:
         """Open the log file again and close the old stream, which stays in use if opening fails."""
@@ -174,6 +174,17 @@ class RotatingFile(logging.FileHandler):
         assert self.lock is not None
         with self.lock:
             self._reopen_stream()
+
+
+def new_rotated_path(path: Path) -> Path:
+    return path.with_name(f"{path.stem}-{system_time_ns():0{_TIMESTAMP_DIGITS}}{path.suffix}")
+
+
+def delete_rotated_files(path: Path, *, keep: int) -> None:
+    """Delete all but the newest files. A shorter number, as in ``audit-2.log``, marks somebody else's file."""
+    own = [file for file in rotated_files(path) if len(file.stem.rpartition("-")[2]) == _TIMESTAMP_DIGITS]
+    for old in own[: -keep or None]:
+        old.unlink(missing_ok=True)
 
 
 def rotated_files(path: Path) -> list[Path]:

@@ -55,6 +55,15 @@ def test_rotation_by_size_keeps_a_limited_number_of_files(path):
     assert [archive.read_bytes() for archive in rotated_files(path)] == [b"line 2..\n", b"line 3..\n"]
 
 
+@pytest.mark.parametrize("number", ["2", "20260101"])
+def test_rotation_keeps_the_log_of_another_node_and_a_dated_copy(path, number):
+    device = FileDevice(path, rotate_bytes=10, keep=1)
+    (other := path.with_stem(f"{path.stem}-{number}")).write_text("theirs")
+    for _ in range(3):
+        device.write([b"a full file\n"])
+    assert other.read_text() == "theirs"
+
+
 def test_rotation_keeps_a_symbolic_link(path, tmp_path):
     (tmp_path / "volume").mkdir()
     path.symlink_to("volume/real.log")
