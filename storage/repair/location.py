@@ -84,7 +84,7 @@ class Location:
     def own_snapshots(self) -> list[Path]:
         """Return the node's own snapshots, oldest first."""
         prefix = self.own_snapshot_prefix
-        files = list_directory(prefix.parent, "*" if self.is_raft else f"{escape(prefix.name)}*.snap")
+        files = list_directory(prefix.parent, f"{escape(prefix.name)}*.snap")
         return sorted(files, key=lambda file: file.name.rpartition("-")[2])
 
     def side_file(self, name: str) -> Path:

@@ -17,6 +17,7 @@ from ...framework.errors import RequestTooLarge, StoreError
 from ..large_files import check_free_space, remove_gradually
 from ..raft.log.disk import is_disk_full
 
+_NAME_BYTES = 8
 _UNPACKED_SIZE_FACTOR = 2
 """An estimate: the keys are compressed in a snapshot, and SQLite does not fill its pages."""
 
@@ -25,7 +26,7 @@ class Scratch:
     """Creates private temporary directories below ``root``. Leftovers from a crash are deleted on first use."""
 
     def __init__(self, root: Path, *, removes_root: bool = False) -> None:
-        """Use ``root``, which no process other than the store's may use.
+        """Use ``root``, which no other server may use.
 
         ``removes_root`` deletes it whenever it is empty. In ``/tmp``, another user could then take its name.
         """
@@ -36,7 +37,7 @@ class Scratch:
     @asynccontextmanager
     async def directory(self) -> AsyncIterator[Path]:
         """Create a directory that exists for the duration of the block. Raises StoreError for an OSError."""
-        directory = self._root / token_hex(8)
+        directory = self._root / token_hex(_NAME_BYTES)
         creating = asyncio.ensure_future(asyncio.to_thread(self._create_directory, directory))
         try:
             await asyncio.shield(creating)
@@ -51,7 +52,8 @@ class Scratch:
         """Create a directory, after removing leftovers if this is the first use."""
         with self._clearing:
             if not self._cleared:
-                shutil.rmtree(self._root, ignore_errors=True)
+                for leftover in self._root.glob("[0-9a-f]" * 2 * _NAME_BYTES):
+                    shutil.rmtree(leftover, ignore_errors=True)
                 self._cleared = True
             directory.mkdir(mode=0o700, parents=True)
 

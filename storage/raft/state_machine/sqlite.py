@@ -91,8 +91,9 @@ class SqliteStateMachine:
         try:
             state_paths = sorted(list_directory(self._path, "state-*.sqlite3"))
             self.has_crashed = any(exists(wal_path(path)) for path in state_paths)
-            for leftover in list_directory(self._path, "*.part*"):
-                leftover.unlink()
+            for pattern in ("state.part*", "sending-*.part*", "receiving.part*"):
+                for leftover in list_directory(self._path, pattern):
+                    leftover.unlink()
             if not state_paths:
                 # SQLite would apply this WAL to the new file, which would then have the position of the old one, but
                 # only some of its pages.
