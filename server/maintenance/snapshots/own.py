@@ -56,7 +56,7 @@ class OwnSnapshot(ABC):
         if self._clock.monotonic() < self._retry_at:
             return
         try:
-            reason = await self._reason() if self._is_single else ""
+            reason = await self._reason() if self.is_single else ""
             self._report(obstacle := reason and await self._obstacle())
             if reason and not obstacle:
                 await self._take(save, reason)
@@ -74,7 +74,7 @@ class OwnSnapshot(ABC):
         """Like ``keep``, if the node can use the snapshot and has space for it. Returns whether it is kept."""
         before = self._file
         try:
-            if self._is_single and not await asyncio.to_thread(self._is_space_scarce):
+            if self.is_single and not await asyncio.to_thread(self._is_space_scarce):
                 await self.keep(file, archive, name)
         except (CaveauError, OSError) as error:  # the scheduled snapshot itself has succeeded
             _log.warning("this node could not keep a copy of %s: %s", name, error)
@@ -124,7 +124,7 @@ class OwnSnapshot(ABC):
     async def _tidy(self) -> None:
         """Delete the snapshots that a newer one has replaced. A member of a cluster needs none."""
         has_alarm = self._health.has("lost_writes") or bool(self._health.problems.of_kind("storage_outdated"))
-        circumstances = self._file, self._is_single, has_alarm
+        circumstances = self._file, self.is_single, has_alarm
         if circumstances != self._tidied:
             await asyncio.to_thread(self._delete_replaced, *circumstances)
             self._tidied = circumstances
@@ -140,7 +140,7 @@ class OwnSnapshot(ABC):
             self._taken.discard(file)
 
     @property
-    def _is_single(self) -> bool:
+    def is_single(self) -> bool:
         return True
 
     @property

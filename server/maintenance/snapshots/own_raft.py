@@ -30,7 +30,7 @@ class RaftOwnSnapshot(OwnSnapshot):
         self._attempts = deque([-inf], maxlen=_MAX_ATTEMPTS)
 
     @property
-    def _is_single(self) -> bool:
+    def is_single(self) -> bool:
         return self._engine.is_sole_voter
 
     @property
@@ -68,7 +68,7 @@ class RaftOwnSnapshot(OwnSnapshot):
             await super()._take(save, reason)
 
     async def _tidy(self) -> None:
-        if not self._is_single and self._has_own_base:
+        if not self.is_single and self._has_own_base:
             await asyncio.to_thread(self._engine.retention.set_base, None)
         await super()._tidy()
 

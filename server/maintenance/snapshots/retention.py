@@ -9,7 +9,7 @@ also works in a bucket whose objects the server may not read.
 from __future__ import annotations
 
 import logging
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import field, replace
 from typing import NamedTuple
 
@@ -100,8 +100,8 @@ async def read_ledger(view: ReadView, name: str, status: Status, now: float) -> 
 class Retention:
     """The ledgers of all schedules. Changes take effect immediately, and ``save`` stores them."""
 
-    def __init__(self, clock: Clock, data: Location | None) -> None:
-        self._clock, self._data = clock, data
+    def __init__(self, clock: Clock, data: Location | None, is_single: Callable[[], bool]) -> None:
+        self._clock, self._data, self._is_single = clock, data, is_single
         self.ledgers: dict[str, Ledger] = {}
         self._unsaved: set[str] = set()
 
@@ -136,6 +136,10 @@ class Retention:
         until = max([self._clock.time(), *map(time_in_name, ledger.newer)])
         return replace(ledger, reports_foreign=False, dismissed_at=until)
 
+    def mount_point(self, name: str) -> str:
+        """Return the remembered mount point. A cluster has none, because each node has its own disks."""
+        return self.of(name).mount_point if self._is_single() else ""
+
     def forget_mount_point(self, name: str) -> None:
         self.update(name, replace(self.of(name), mount_point=""))
 
@@ -147,7 +151,7 @@ class Retention:
     async def claim(self, schedule: Schedule, destination: Target, file: str, cluster_id: str) -> None:
         """Record a file that is about to be stored. Raises StoreError if it must not be stored there."""
         ledger = self._use_destination(schedule, destination)
-        if isinstance(destination, LocalDirectory) and ledger.mount_point and not destination.mount_point:
+        if isinstance(destination, LocalDirectory) and self.mount_point(schedule.name) and not destination.mount_point:
             await destination.check_same_disk(ledger.mount_point, ledger.files)
         if await destination.cluster_id(self._clock, file) not in (None, "", cluster_id):
             raise StoreError(f"{destination.url(file)} belongs to another server: give each its own file_prefix")
@@ -155,8 +159,8 @@ class Retention:
         self.record(schedule, file)
 
     async def note_mount_point(self, schedule: Schedule, destination: Target) -> None:
-        if isinstance(destination, LocalDirectory):
-            mount_point = await destination.separate_mount_point(self._data.directory if self._data else None)
+        if isinstance(destination, LocalDirectory) and self._data:  # any number of nodes can share PostgreSQL
+            mount_point = await destination.separate_mount_point(self._data.directory) if self._is_single() else ""
             self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
 
     def _use_destination(self, schedule: Schedule, destination: Target) -> Ledger:

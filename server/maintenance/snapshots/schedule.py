@@ -72,7 +72,8 @@ class Schedules:
         """What each schedule's last snapshot has. After an unseal this is unknown, which counts as a change."""
         self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
         self._loaded_at = 0.0  # on the monotonic clock
-        self.retention, self.restore_report = Retention(self._clock, location_of(seal.physical)), RestoreReport()
+        self.retention = Retention(self._clock, location_of(seal.physical), lambda: not self.own or self.own.is_single)
+        self.restore_report = RestoreReport()
         self._carryover: Carryover | None = None
         self._unexamined: list[Schedule] = []
         seal.problems.derive("snapshots_kept", self.retention.problems, log=True)
@@ -321,7 +322,7 @@ class Schedules:
         return True
 
     def _mount_point(self, schedule: Schedule) -> str:
-        return schedule.options.get("local_mount_point") or self.retention.of(schedule.name).mount_point
+        return schedule.options.get("local_mount_point") or self.retention.mount_point(schedule.name)
 
     def _observe_commit(self, txn: Transaction) -> None:
         if self.all and is_change(txn):

@@ -135,12 +135,12 @@ class LocalDirectory:
         """Return the ID of the cluster that has taken a snapshot, or "" if the file is missing or unreadable."""
         return await asyncio.to_thread(_cluster_id, self.path / name)
 
-    async def separate_mount_point(self, data: Path | None) -> str:
+    async def separate_mount_point(self, data: Path) -> str:
         """Return the mount point of the directory, or "" if the server could not run without that file system."""
 
         def find() -> str:
             with contextlib.suppress(OSError):
-                if (point := _mount_point_of(self.path)) and point != (data and _mount_point_of(data)):
+                if (point := _mount_point_of(self.path)) and point != _mount_point_of(data):
                     return str(point)
             return ""
 

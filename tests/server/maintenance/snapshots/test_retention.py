@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 from caveau.tests.server.interleaving import run_after
+from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.problems import appears
 
 from . import test_latest
@@ -96,6 +97,19 @@ async def test_a_directory_can_leave_the_disk_that_a_schedule_has_noticed(server
     else:
         await configure(server, local_mount_point="")
     assert {*await after(3600)} - {*await files(tmp_path / "disk")}
+
+
+@pytest.mark.simulated
+async def test_the_next_active_node_does_not_need_the_disk_of_the_last_one(mounted, tmp_path):
+    mounted.add(directory := tmp_path / "out")
+    async with three_servers(tmp_path) as servers:
+        await servers.nodes["a"].write(f"{PATH}/config/daily", **local(directory))
+        await poll(lambda: files(directory))
+        await servers.nodes["a"].stop()
+        mounted.remove(directory)
+        await asyncio.to_thread(shutil.rmtree, directory)
+        await servers.nodes[await servers.leader()].write(f"{PATH}/config/daily")
+        assert await poll(lambda: files(directory))
 
 
 async def test_what_a_restore_has_undone_is_a_problem_until_it_is_dismissed(server):
