@@ -296,7 +296,7 @@ class RootKey:
 
     async def _unwrap_recovery_key(self, wrapped: bytes) -> bytes:
         secret = self._recovery_keys.get(wrapped) or await self.seal.unwrap(wrapped)
-        self._recovery_keys = {wrapped: secret}
+        self._recovery_keys = {} if self._barrier.sealed else {wrapped: secret}  # sealing does not wait for the seal
         return secret
 
     def forget_recovery_key(self) -> None:

@@ -16,6 +16,7 @@ from caveau.storage.inmem import InmemStore
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.seals.static import StaticSeal
+from caveau.tests.server.interleaving import run_after
 
 from .conftest import Node
 
@@ -283,3 +284,13 @@ async def test_the_keys_are_wrapped_again_after_the_seal_has_retired_their_versi
     assert await restarted.core.auto_unseal()
     for share in keys.get("recovery_keys") or ():
         await restarted.core.authorize(bytes.fromhex(share), "denied")
+
+
+async def test_a_server_that_is_sealed_during_a_health_check_keeps_no_recovery_key(monkeypatch):
+    node = Node(InmemStore(), kms := Kms("a"))
+    (share,) = (await initialize(node.core, recovery_shares=1, recovery_threshold=1))["recovery_keys"]
+    node.core.root_key.expire_health_check()
+    run_after(monkeypatch, kms, "is_current", node.core.seal)
+    await node.core.maintain()
+    assert node.core.sealed
+    assert repr(bytes.fromhex(share)) not in repr(vars(node.core.root_key))
