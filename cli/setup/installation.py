@@ -17,6 +17,7 @@ import sysconfig
 import tempfile
 import venv
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from ... import __version__
@@ -32,6 +33,7 @@ COPIES_DIRECTORY = Path("/usr/local/lib/caveau")
 # from the service, by its settings
 _SANDBOXED_DIRECTORIES = ("/home", "/root", "/run/user", "/tmp", "/var/tmp")  # noqa: S108
 _PACKAGE = Path(__file__).resolve().parents[2]
+_COPY_NAME = re.compile(r"[0-9a-f]{12}(\.new)?|damaged-\w{8}")
 _REQUIREMENT = re.compile(r"([\w.-]+)\s*(?:\[(.*?)\])?")
 
 
@@ -78,7 +80,7 @@ def install() -> bool:
 def _warn_if_damaged_copy() -> None:
     """A setup that runs from the copy has no source for a new one."""
     copy = Path(sys.prefix)
-    if copy.parent == COPIES_DIRECTORY and not checksums.is_intact(copy):
+    if _is_copy(copy) and not checksums.is_intact(copy):
         try:
             origin = origin_executable(copy)
         except (OSError, ValueError, KeyError):
@@ -103,16 +105,28 @@ def is_usable() -> bool:
 def remove_old_copies() -> None:
     """Delete the copies that are no longer used."""
     used = LINK_PATH.resolve()
-    for directory in COPIES_DIRECTORY.glob("*"):
+    for directory in _copies():
         if directory not in used.parents:
             shutil.rmtree(directory)
 
 
 def remove() -> None:
     """Delete all copies, and the link to one."""
-    if COPIES_DIRECTORY in LINK_PATH.resolve().parents:
+    if any(map(_is_copy, LINK_PATH.resolve().parents)):
         LINK_PATH.unlink()
-    shutil.rmtree(COPIES_DIRECTORY, ignore_errors=True)
+    for directory in _copies():
+        shutil.rmtree(directory, ignore_errors=True)
+    with suppress(OSError):
+        COPIES_DIRECTORY.rmdir()
+
+
+def _copies() -> list[Path]:
+    return [*filter(_is_copy, COPIES_DIRECTORY.glob("*"))]
+
+
+def _is_copy(path: Path) -> bool:
+    """The owner may keep plugins or a virtual environment in the same directory."""
+    return path.parent == COPIES_DIRECTORY and bool(_COPY_NAME.fullmatch(path.name))
 
 
 def executable_path() -> Path:

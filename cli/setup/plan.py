@@ -14,7 +14,7 @@ from ..errors import CommandError
 from . import configuration, installation
 from .endpoint import Endpoint
 from .local_server import LocalServer
-from .service import ChildProcessService, Service
+from .service import ChildProcessService, Service, SystemdService, select_service
 from .site import Site, is_port_in_use
 
 
@@ -36,6 +36,8 @@ def check_preconditions(site: Site) -> None:
             "restore the configuration and its key, or move the data elsewhere",
             1,
         )
+    if isinstance(service := select_service(site), SystemdService):
+        service.check_unit_is_free()
     check_ports(site)
 
 

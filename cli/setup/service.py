@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import Protocol
 
 from ...framework.host.files import write_private
-from ...framework.host.paths import exists, is_directory
+from ...framework.host.paths import exists, is_directory, is_file
 from ..errors import CommandError
 from .installation import LINK_PATH
 from .site import SERVICE_USER, Site, is_port_in_use
@@ -91,6 +91,12 @@ class SystemdService:
         self._time_sync_drop_in = self._unit_directory / "caveau.service.d" / "clock.conf"
         self._timeout_drop_in = self._unit_directory / "systemd-time-wait-sync.service.d" / "caveau.conf"
         self._linger_file = Path("/var/lib/systemd/linger", pwd.getpwuid(os.geteuid()).pw_name)
+
+    def check_unit_is_free(self) -> None:
+        """Raise CommandError if a unit with this name runs something else, such as an agent or another server."""
+        config = _escape_unit_word(str(self._site.config_file))
+        if is_file(self._unit) and config not in self._unit.read_text(errors="replace"):
+            raise CommandError(f"{self._unit} belongs to another service: stop that, and rename or remove the file", 1)
 
     def start(self, *, restart: bool) -> None:
         """Write the systemd unit, enable it, and start the service, or restart it if ``restart`` is set. Raises

@@ -13,6 +13,8 @@ from . import backup_mount, certificate_sync, configuration, installation, repor
 from .service import run_tool, select_service
 from .site import SERVICE_USER, Site
 
+_LOGS = Path("/var/log/caveau")
+
 
 def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> int:
     """Remove the service and the installed copy of Caveau. With ``-delete-data``, also delete the data and all keys.
@@ -26,6 +28,8 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
     removed = ["the service"] + ["the installed copy of Caveau"] * site.system
     run.echo(f"This stops the server, and removes {' and '.join(removed)}.")
     run.echo(f"It DELETES ALL SECRETS, snapshots and keys in {kept}." if delete_data else f"{kept} are kept.")
+    if delete_data and site.system:
+        run.echo(f"It also deletes the logs in {_LOGS}, and the user {SERVICE_USER}.")
     if run.flags.get_bool("dry-run") or not confirm(run):
         return 0
     if site.system:
@@ -47,6 +51,6 @@ def _delete_data(site: Site) -> None:
     """
     shutil.rmtree(site.state, ignore_errors=False) if exists(site.state) else None
     if site.system:
-        shutil.rmtree(Path("/var/log/caveau"), ignore_errors=True)
+        shutil.rmtree(_LOGS, ignore_errors=True)
         run_tool("userdel", SERVICE_USER)
     shutil.rmtree(site.config)
