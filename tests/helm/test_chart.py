@@ -475,3 +475,8 @@ def test_an_upgrade_after_a_failed_hook_installs_the_same_server(values):
 def test_a_key_is_replaced_only_by_another_secret_with_another_id(seal):
     with pytest.raises(HelmError, match="needs a new Secret"):
         render({"seal": seal | {"previousSecretName": "old"}})
+
+
+def test_a_date_is_the_same_key_id_as_a_number_and_as_a_string():
+    number, string = (render(SETUP | {"seal": {"secretName": "new", "keyId": id_}}) for id_ in (20270102, "20270102"))
+    assert number == string

@@ -197,7 +197,8 @@ certificate settings change, because the server could not decrypt its data with 
 
 {{/* The quoted ID of an unseal key. The argument is its value, which is empty for the first key. */}}
 {{- define "caveau.keyId" -}}
-{{- default "chart" . | quote }}
+{{- /* A number from a file or from --reuse-values is a float, so a date would become 2.0270102e+07. */}}
+{{- ternary (int64 .) . (kindIs "float64" .) | default "chart" | quote }}
 {{- end }}
 
 {{- define "caveau.host" -}}
