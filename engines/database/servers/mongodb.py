@@ -29,6 +29,10 @@ with extra("mongodb", "the database plugin for MongoDB"):
 
 
 _EXAMPLE = '{"db": "admin", "roles": [{"role": "read", "db": "shop"}]}'
+_NOT_FOUND = (
+    "these revoked users may still exist in a database that the root user may not search (drop them there, and name "
+    "the db in revocation_statements)"
+)
 _MECHANISMS = {"", "DEFAULT", "PLAIN", "SCRAM-SHA-1", "SCRAM-SHA-256", "MONGODB-X509"}
 """The supported authentication mechanisms. The others use cloud credentials, which they look up over the network."""
 _SOCKET = re.compile(r"\.sock\]?(:\d+)?$", re.IGNORECASE)
@@ -171,8 +175,13 @@ class MongoDb(DatabaseServer):
         database in which it is found.
         """
         target_database = parse_json_statement(statements, '{"db": "admin"}').get("db") or "admin" if statements else ""
-        candidates = [target_database] if target_database else await self._managed_databases()
-        databases = await self._visible_user_databases(username, *candidates)
+        if target_database:
+            databases = await self._visible_user_databases(username, target_database)
+        else:
+            try:
+                databases = await self._find_user_databases(username)
+            except Refused:
+                databases = await self._search_managed_databases(username)
         for database in [name for name in databases if name == target_database or not target_database]:
             await self._run(database, {"dropUser": username, **self._write_concern})
 
@@ -202,19 +211,37 @@ class MongoDb(DatabaseServer):
         result = await self._run("admin", {"usersInfo": {"forAllDBs": True}, "filter": {"user": username}})
         return [user["db"] for user in result["users"]]
 
-    async def _visible_user_databases(self, username: str, *candidates: str) -> list[str]:
-        """Return the databases that have this user, among ``candidates`` if the root user may not search all."""
+    async def _has_user(self, database: str, username: str) -> bool:
+        return bool((await self._run(database, {"usersInfo": username}))["users"])
+
+    async def _visible_user_databases(self, username: str, database: str) -> list[str]:
+        """Return the databases that have this user, searching only ``database`` if the root user may not search all."""
         try:
             return await self._find_user_databases(username)
         except Refused:
-            return [name for name in candidates if (await self._run(name, {"usersInfo": username}))["users"]]
+            return [database] if await self._has_user(database, username) else []
 
-    async def _managed_databases(self) -> list[str]:
-        """Return the databases in which the root user can have created a user, or else that of the URL."""
+    async def _search_managed_databases(self, username: str) -> list[str]:
+        """Return the first database with this user, among that of the URL and those where the root user creates users.
+
+        Raises Refused if none can be searched. If only some cannot, a missing user is reported instead, because an
+        unrelated database must not make a lease irrevocable.
+        """
         status = await self._run("admin", {"connectionStatus": 1, "showPrivileges": True})
         privileges = status["authInfo"].get("authenticatedUserPrivileges", ())
-        names = {each["resource"].get("db") for each in privileges if "createUser" in each["actions"]}
-        return sorted(filter(None, names)) or [self._database]
+        managed = {each["resource"].get("db", "") for each in privileges if "createUser" in each["actions"]}
+        names, denials = [self._database, *sorted(managed - {"", self._database})], []
+        for name in names:
+            try:
+                if await self._has_user(name, username):
+                    return [name]
+            except Refused as error:
+                denials.append(error)
+        if len(denials) == len(names):
+            raise denials[0]
+        if denials or "" in managed:  # An empty name stands for all databases.
+            await self.report_leftover(_NOT_FOUND, username)
+        return []
 
     async def _auth_database(self, username: str) -> str:
         """Return the database that a user belongs to, or an empty string if the user does not exist.

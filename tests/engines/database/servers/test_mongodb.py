@@ -10,7 +10,7 @@ import tempfile
 import uuid
 from functools import partial
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import AsyncMock, patch
 
 import bson
 import pymongo
@@ -31,6 +31,7 @@ SETTINGS = {
     "password": "first",
 }
 CREATE = '{"db": "shop", "roles": [{"role": "readWrite"}, {"role": "read", "db": "other"}]}'
+MANAGE = ["createUser", "viewUser", "dropUser"]
 
 
 class FakeMongoClient:
@@ -91,10 +92,7 @@ class FakeMongoClient:
                 self.users[user][0] = password
             case {"dropUser": _}:
                 del self.users[user]
-            case {"connectionStatus": 1}:
-                privilege = {"resource": {"db": "", "collection": ""}, "actions": ["createUser"]}
-                return {"authInfo": {"authenticatedUserPrivileges": [privilege]}, "ok": 1}
-            case "ping":
+            case {"connectionStatus": 1} | "ping":
                 pass
             case _:
                 raise OperationFailure(f"no such command: {command}", 59)
@@ -350,6 +348,58 @@ async def test_a_user_is_dropped_from_another_database_than_that_of_the_url(data
     await admin.drop((), "warden")
     for server in (admin, user_admin):
         await server.close()
+
+
+@pytest.fixture
+async def limited(database):
+    """The plugin with a root user in shop, an administrator's client, and a function to set that user's actions."""
+
+    async def allow(**actions):
+        privileges = [{"resource": {"db": db, "collection": ""}, "actions": names} for db, names in actions.items()]
+        await client.admin.command("updateRole", "limited", privileges=privileges)
+
+    url = database.settings["connection_url"]
+    admin_url = url.replace("{{username}}:{{password}}", "{username}:{password}").format(**database.settings)
+    async with pymongo.AsyncMongoClient(admin_url) as client:
+        await client.admin.command("createRole", "limited", privileges=[], roles=[])
+        await client.shop.command("createUser", "limited", pwd="first", roles=[{"role": "limited", "db": "admin"}])
+        server = MongoDb({"connection_url": url + "shop", "username": "limited", "password": "first"})
+        server.report_leftover = AsyncMock()
+        yield server, client, allow
+        await server.close()
+        await client.admin.command("dropRole", "limited")
+        for name in ("shop", "blog"):
+            await client[name].command("dropAllUsersFromDatabase")
+
+
+@pytest.mark.peer
+@pytest.mark.parametrize(
+    ("shop", "blog"),
+    [(MANAGE, ["createUser"]), (["viewUser", "dropUser"], MANAGE), (MANAGE, MANAGE)],
+    ids=["cannot-search-other", "can-no-longer-create", "manages-both"],
+)
+async def test_permissions_on_another_database_do_not_affect_a_revocation(limited, shop, blog):
+    server, client, allow = limited
+    await allow(shop=shop, blog=blog)
+    for name in ("shop", "blog"):
+        await client[name].command("createUser", "app", pwd="old", roles=[])
+    await server.drop((), "app")
+    remaining = await client.admin.command({"usersInfo": {"forAllDBs": True}, "filter": {"user": "app"}})
+    assert [user["db"] for user in remaining["users"]] == ["blog"]
+    server.report_leftover.assert_not_awaited()
+
+
+@pytest.mark.peer
+async def test_a_user_that_may_be_in_an_unsearchable_database_is_reported(limited):
+    server, _, allow = limited
+    await allow(shop=MANAGE, blog=MANAGE)
+    await server.drop((), "gone")
+    await allow(shop=MANAGE, blog=["createUser"])
+    await server.drop((), "hidden")
+    assert [call.args[1] for call in server.report_leftover.await_args_list] == ["hidden"]
+    await allow(blog=["createUser"])
+    with pytest.raises(Refused, match="not authorized"):
+        await server.drop((), "hidden")
 
 
 async def test_a_stored_option_that_the_driver_ignores_is_a_problem_until_it_is_corrected(users):
