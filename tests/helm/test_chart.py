@@ -480,3 +480,9 @@ def test_a_key_is_replaced_only_by_another_secret_with_another_id(seal):
 def test_a_date_is_the_same_key_id_as_a_number_and_as_a_string():
     number, string = (render(SETUP | {"seal": {"secretName": "new", "keyId": id_}}) for id_ in (20270102, "20270102"))
     assert number == string
+
+
+def test_the_notes_show_the_old_password_while_a_key_is_replaced():
+    seal = {"secretName": "new", "keyId": 2}
+    assert "get secret old " in notes(SETUP | {"seal": seal | {"previousSecretName": "old"}})
+    assert "get secret new " in notes(SETUP | {"seal": seal})
