@@ -176,9 +176,18 @@ def contradicted_references(text: str, variables: Mapping[str, str]) -> dict[str
     return {each.name: each.value for each in references if each.value != variables.get(each.name)}
 
 
-def compose_only_names(variables: Mapping[str, str]) -> list[str]:
+def escaped_names(variables: Mapping[str, str]) -> list[str]:
     """Return the names whose values `update` has to write with an escape that systemd and shells do not decode."""
     return [name for name, value in variables.items() if _quote_portably(value) is None]
+
+
+def compose_only_names(variables: Mapping[str, str]) -> list[str]:
+    """Return those of the `escaped_names` that need an octal escape, which dotenv libraries do not decode either."""
+    return [
+        name
+        for name in escaped_names(variables)
+        if set(_UNSAFE_IN_DOUBLE_QUOTES.findall(variables[name])) - _ESCAPE_BY_CHARACTER.keys()
+    ]
 
 
 def quoted_names(variables: Mapping[str, str]) -> list[str]:

@@ -176,7 +176,13 @@ def _warn_about_quotes(directory: Path, change: Change) -> None:
     before, after = (values_of(file, content.data) if content else {} for content in (change.old, change.new))
     if file.raw or isinstance(before, bytes) or isinstance(after, bytes):
         return
-    if names := dotenv.quoted_names(dict(after.items() - before.items())):
+    changed = dict(after.items() - before.items())
+    if escaped := dotenv.escaped_names(changed):
+        terminal.warn(
+            f"{directory / file.path} has escapes such as \\n in {format_names(escaped)}, which systemd, shells and "
+            "Podman do not decode. If one of them reads it, deliver the value as a field."
+        )
+    if names := set(dotenv.quoted_names(changed)).difference(escaped):
         terminal.warn(
             f'{directory / file.path} has quotes around {format_names(names)}. If Podman or "docker run" reads it, set '
             f"raw = true in {FILE_NAME}, because they keep the quotes. Compose, systemd and shells remove them."

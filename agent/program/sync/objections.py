@@ -101,5 +101,5 @@ def quoting_objection(project: Project, file: File, changed: Mapping[str, str]) 
     return ProjectError(
         "render",
         f"In {file.path}, only Compose would read {format_names(names)} correctly, and systemd or a shell would not. "
-        "Choose a value without backticks and line breaks, or deliver it as a field.",
+        "Choose a value without backticks and control characters, or deliver it as a field.",
     )

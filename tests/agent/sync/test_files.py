@@ -119,7 +119,7 @@ def test_systemd_a_shell_and_compose_read_each_delivered_value_exactly(host):
     values = {f"V{number}": "".join(generator.choices(alphabet, k=16)) for number in range(400)}
     host.server.seed({"secret/nas/app": values})
     assert "only Compose would read" in host.sync("add", "secret/nas/app", code=2)
-    for name in dotenv.compose_only_names(values):
+    for name in dotenv.escaped_names(values):
         del values[name]
     assert len(values) > 300
     values["KEY"] = "-----BEGIN KEY-----\nYQ==\n-----END KEY-----\n"

@@ -129,3 +129,11 @@ def test_a_backtick_is_delivered_unless_a_shell_would_read_another_value(release
     is_delivered = sync()
     with release.fixed():
         assert (is_delivered, subprocess.check_output(read)) == (False, b"a`b")
+
+
+def test_line_breaks_that_need_an_escape_are_delivered_for_dotenv_libraries(release, host, sync, capfd):
+    host.rotate("a\r\nb", SETTINGS="[peer]\nx=y")
+    assert sync("add", "secret/nas/app")
+    assert {r'PW="a\r\nb"', r'SETTINGS="[peer]\nx=y"'} <= set(Path(".env").read_text().splitlines())
+    with release.fixed():
+        assert "PW, SETTINGS, which systemd, shells and Podman do not decode" in capfd.readouterr().err
