@@ -17,6 +17,7 @@ from ....cli.durations import HOUR, SECOND
 from ....cli.errors import CommandError
 from ....cli.flags import Flag
 from ....cli.invocation import Invocation
+from ....cli.machine_credentials import joined_machines
 from ....framework.host.systemd import notify_systemd
 from ...errors import format_error
 from .add import add
@@ -88,9 +89,10 @@ def _find_records(directories: list[str]) -> list[Record]:
     return list(dict.fromkeys(records))
 
 
-def _handler(work: Callable[[Invocation], int]) -> Callable[[Invocation], int]:
+def _handler(work: Callable[[Invocation], int], *, only_reads: bool = False) -> Callable[[Invocation], int]:
     def handle(run: Invocation) -> int:
-        require_joined()
+        if not (only_reads and joined_machines()):  # Root may look at the projects of the user whose HOME it has.
+            require_joined()
         try:
             return work(run)
         except BrokenPipeError:
@@ -156,7 +158,7 @@ SYNC = Command(
             summary="Stop managing a project, and keep its files", usage="[DIRECTORY...]", arity=_ANY, http=False,
         ),
         Command(
-            "status", _handler(status),
+            "status", _handler(status, only_reads=True),
             "Shows the result of each project's last check, and exits with 2 if any is not current.",
             summary="Show which projects are current", http=False, formats=True,
         ),

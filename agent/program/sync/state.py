@@ -7,6 +7,7 @@ import hashlib
 import json
 import os
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -114,17 +115,25 @@ def lock(name: str, *, wait: bool) -> BinaryIO | None:
 
 
 def _open_lock_file(name: str) -> BinaryIO:
-    """Root may run with the ``HOME`` of a user, who could redirect any part of the path to one of root's files."""
-    with open_directory(state_directory()) as (directory, link_owners):
+    """Root may run with the ``HOME`` of a user, who could plant a state, or a link to one of root's files.
+
+    A link further up, such as ``~/.config``, is harmless, because it can only lead to a state directory of root's.
+    """
+    with open_directory(Path(os.path.realpath(machines_directory()), state_directory().name)) as (directory, link_owners):
         if link_owners or os.stat(".", dir_fd=directory).st_uid != os.geteuid():
             raise OSError(f"{state_directory()} belongs to another user. Run this command as that user.")
         return open(os.open(f"{name}.lock", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=directory), "wb")
 
 
 def is_service_running() -> bool:
-    if file := lock(SERVICE_LOCK, wait=False):
-        file.close()
-    return file is None
+    """This creates nothing, so root can call it with the ``HOME`` of a user. Raises OSError."""
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+    with suppress(FileNotFoundError), open(os.open(state_directory() / f"{SERVICE_LOCK}.lock", flags), "rb") as file:
+        try:
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError:
+            return True
+    return False
 
 
 class Record(NamedTuple):

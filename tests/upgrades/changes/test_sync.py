@@ -95,6 +95,18 @@ def test_root_follows_its_own_link_to_its_state_but_not_a_users(release, sync, t
         assert victim.read_text() == "precious"
 
 
+def test_root_can_use_the_home_of_a_user_and_see_that_users_status(sync, tmp_path):
+    require_namespaces()
+    machines = (tmp_path / "machines").rename(tmp_path / "dotfiles")
+    (tmp_path / "machines").symlink_to(machines)
+    os.lchown(tmp_path / "machines", OTHER_USER, OTHER_USER)
+    assert sync("add", "secret/nas/app")
+    for path in (machines, *machines.rglob("*")):
+        os.chown(path, OTHER_USER, OTHER_USER)
+    assert sync("status")
+    assert {path.stat().st_uid for path in machines.rglob("*")} == {OTHER_USER}
+
+
 def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(release, host, sync, tmp_path):
     assert sync("add", "secret/nas/app")
     subprocess.run([*release.command, "exec", "-machine=nas", "-secret=secret/nas/app", "--", "true"], check=True)
