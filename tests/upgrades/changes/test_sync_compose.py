@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import subprocess
 from pathlib import Path
 
@@ -34,3 +35,24 @@ def test_a_project_updates_its_containers_but_not_those_of_a_directory_with_its_
     else:
         with release.fixed():
             assert password == "hunter1"
+
+
+@pytest.mark.parametrize("has_command", [False, True])
+def test_a_vpn_that_another_project_uses_is_recreated_only_with_a_command(release, host, has_command):
+    owner.write_project({"vpn": owner.service(**owner.USES_PASSWORD, container_name="tunnel")})
+    Path("guest.json").write_text(json.dumps({"services": {"guest": owner.service(network_mode="container:tunnel")}}))
+    start_guest = "compose", "-p", "guest", "-f", "guest.json", "up", "-d", "--force-recreate"
+    owner.docker("compose", "up", "-d")
+    subprocess.run([*release.command, "sync", "add", "secret/nas/app"], check=True)
+    owner.docker(*start_guest)
+    if has_command:
+        project = Path("caveau.toml")
+        project.write_text(f"command = {json.dumps(['docker', *start_guest])}\n{project.read_text()}")
+    host.rotate("hunter2")
+    code = subprocess.run([*release.command, "sync"]).returncode
+    networks = {owner.inside(name, "readlink /proc/self/ns/net") for name in ("vpn", "guest")}
+    if has_command:
+        assert (code, len(networks), owner.inside("vpn")) == (0, 1, "hunter2")
+    else:
+        with release.fixed():
+            assert (code, len(networks)) == (2, 1)

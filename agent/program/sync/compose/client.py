@@ -33,6 +33,7 @@ class Compose:
         names = [os.path.basename(word) for word in project.compose]
         end = next((index + 1 for index, name in enumerate(names) if name in ("compose", "docker-compose")), 0)
         self.program = project.compose[:end]  # It is empty for a wrapper script, whose options are unknown.
+        self._docker = self.program[:-1] + (() if self.program[-1:] == ("compose",) else ("docker",))
 
     def containers(self) -> list[Container]:
         """Return the containers that have the project's name, which another directory may have too."""
@@ -40,11 +41,16 @@ class Compose:
 
     def started_here(self) -> list[Container]:
         """Return the active containers from this directory under any name, if Docker's own client can list them."""
-        with suppress(ProjectError):
-            if self.program:
-                docker = self.program[:-1] + (() if self.program[-1] == "compose" else ("docker",))
-                return [each for each in self._list(docker, _ROW_FORMAT) if each.is_active and self.is_local(each)]
-        return []
+        return list(filter(self.is_local, self._active_on_host()))
+
+    def outside_guests(self, hosts: Iterable[Container], own: Iterable[Container]) -> list[str]:
+        """Return the names of other containers in the network namespaces of the ``hosts``, if Docker can list them."""
+        modes = {f"container:{name}" for host in hosts for name in (host.id, host.name)}
+        ids = {each.id for each in self._active_on_host() if not any(each.networks)} - {each.id for each in own}
+        if not ids:
+            return []
+        output = self._query(*self._docker, "inspect", "--format={{.Name}} {{.HostConfig.NetworkMode}}", *ids)[0]
+        return sorted(name for name, mode in re.findall(r"/(\S+) (\S+)", output) if mode in modes)
 
     def is_local(self, container: Container) -> bool:
         return container.directory in real_paths([self.project.directory, self.inputs.directory])
@@ -101,6 +107,12 @@ class Compose:
             if plain.model([container.service]).config.get("name") == name:
                 return words
         return [*words, "-p", name]
+
+    def _active_on_host(self) -> list[Container]:
+        with suppress(ProjectError):
+            if self.program:
+                return [container for container in self._list(self._docker, _ROW_FORMAT) if container.is_active]
+        return []
 
     def _list(self, program: Sequence[str], row_format: str) -> list[Container]:
         output = self._query(*program, "ps", "--all", "--no-trunc", "--format", row_format)[0]

@@ -6,6 +6,7 @@ import time
 from collections.abc import Callable, Collection
 
 from ..errors import ProjectError
+from ..project import FILE_NAME
 from ..state import Proof, State, Update
 from .client import Compose
 from .model import Container, services_of
@@ -35,7 +36,9 @@ def update_containers(compose: Compose, state: State, save: Callable[[Update], N
     if not result.wanted:
         advice = 'Start them with "up -d", because "start" keeps the old variables.'
         return f"No services are running, so none were recreated. {advice}"
-    if update.starting or any(_is_affected(each, state.proof, update, result) for each in result.containers):
+    affected = [each for each in result.containers if _is_affected(each, state.proof, update, result)]
+    if update.starting or affected:
+        _require_no_outside_guests(compose, affected, result)
         return _bring_up(compose, update, result, save, lock)
     return "No container needs to be recreated."
 
@@ -79,6 +82,20 @@ def _waiting_for_owner(compose: Compose, proof: Proof, update: Update, result: S
         or (container.id in unclear and not (has_owner_acted and has_same_files(compose, container)))
         or (container.service in update.starting and container.state != "running")
     ]
+
+
+def _require_no_outside_guests(compose: Compose, affected: Collection[Container], result: Survey) -> None:
+    """Replacing a VPN container would cut off other projects, whose containers are not ours to recreate."""
+    if compose.project.command:  # It runs next, and is where an owner recreates them.
+        return
+    hosts = [container for container in affected if container.is_active]
+    if guests := compose.outside_guests(hosts, result.containers):
+        raise ProjectError(
+            "restart",
+            "The files are written, but the containers were left alone, because these containers of other projects "
+            f'would lose their network: {", ".join(guests)}.\nRun "up -d --force-recreate" here, and then there. To '
+            f"automate this, set a command in {FILE_NAME} that recreates the other projects.",
+        )
 
 
 def _bring_up(compose: Compose, update: Update, result: Survey, save: Callable[[Update], None], lock: int) -> str:
