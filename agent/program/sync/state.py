@@ -119,7 +119,10 @@ def _open_lock_file(name: str) -> BinaryIO:
 
     A link further up, such as ``~/.config``, is harmless, because it can only lead to a state directory of root's.
     """
-    with open_directory(Path(os.path.realpath(machines_directory()), state_directory().name)) as (directory, link_owners):
+    with open_directory(Path(os.path.realpath(machines_directory()), state_directory().name)) as (
+        directory,
+        link_owners,
+    ):
         if link_owners or os.stat(".", dir_fd=directory).st_uid != os.geteuid():
             raise OSError(f"{state_directory()} belongs to another user. Run this command as that user.")
         return open(os.open(f"{name}.lock", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW, 0o600, dir_fd=directory), "wb")

@@ -37,7 +37,14 @@ class Compose:
 
     def containers(self) -> list[Container]:
         """Return the containers that have the project's name, which another directory may have too."""
-        return self._list(self.project.compose, "json")
+        try:
+            return self._list(self.project.compose, "json")
+        except ProjectError:
+            if not self.program:
+                raise
+        # An older Compose lacks --no-trunc and shows no labels, so Docker's own client has to describe its containers.
+        ids = self._query(*self.project.compose, "ps", "--all", "--quiet")[0].split()
+        return [each for each in self._list(self._docker, _ROW_FORMAT) if each.id in ids] if ids else []
 
     def started_here(self) -> list[Container]:
         """Return the active containers from this directory under any name, if Docker's own client can list them."""

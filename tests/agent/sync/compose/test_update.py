@@ -268,3 +268,17 @@ def test_output_that_is_not_understood_touches_nothing(host, start):
     host.rotate("hunter2")
     host.sync(code=2)
     assert (running(), host.statuses()) == (before, ["restart"])
+
+
+@pytest.mark.long
+def test_a_compose_that_cannot_describe_its_containers_still_updates_them(host):
+    """Compose 2.20 rejects the option. Neither Debian nor conda-forge has such a version."""
+    write_project(DB)
+    Path(".env").unlink()
+    Path("docker-compose").write_text('#!/bin/sh\ncase "$*" in *--no-trunc*) exit 16; esac\nexec docker compose "$@"')
+    Path("docker-compose").chmod(0o755)
+    Path("caveau.toml").write_text('compose = ["./docker-compose"]\n[[file]]\npath = ".env"\nsecret = "secret/nas/app"')
+    host.sync("add")
+    docker("compose", "up", "-d")
+    host.rotate("hunter2")
+    assert_delivers(host, "hunter2")
