@@ -51,7 +51,7 @@ class Cluster(ClusterNode):
         super().__init__(store.node, store.driver, store.tls, config, clock)
         self.store = store
         self.disk_id = ""
-        """Known once this node has joined or was unsealed."""
+        """Known once this node has a certificate."""
         self.reports = MemberReports(self)
         self.port.protocols[ALPN] = store.transport.protocol
         self._addresses = MemberAddresses(self)
@@ -127,6 +127,11 @@ class Cluster(ClusterNode):
                 if self._seal.sealed and (successor := self.reports.unsealed_successor()):
                     await self.engine.transfer_leadership(successor)
             await asyncio.sleep(_TICK_SECONDS)
+
+    async def load_disk_id(self) -> None:
+        if not self.disk_id:
+            recorded = member.disk_id if (member := self.engine.status.configuration.find(self.node)) else ""
+            self.disk_id = await asyncio.to_thread(load_disk_id, self.store.settings.path, recorded)
 
     async def record_own_disk_id(self) -> None:
         """Add this leader's disk ID to the configuration, unless it is there. Raises CaveauError."""
@@ -261,9 +266,7 @@ class Cluster(ClusterNode):
         if status.removed:
             raise Unavailable(status.failure)
         self._barrier = barrier
-        if not self.disk_id:
-            recorded = member.disk_id if (member := status.configuration.find(self.node)) else ""
-            self.disk_id = await asyncio.to_thread(load_disk_id, self.store.settings.path, recorded)
+        await self.load_disk_id()
         self.healer.local.post_unseal()
         await self.rotation.open()
         await self.renew_certificate()
@@ -287,7 +290,7 @@ class Cluster(ClusterNode):
 
     async def start_networking(self) -> None:
         """Start accepting cluster connections and exchanging Raft messages, with the current credentials."""
-        self.store.transport.address = self.address
+        self.store.transport.address, self.store.transport.disk_id = self.address, self.disk_id
         self.port.serve()
         await self.store.gate.unlock()
 

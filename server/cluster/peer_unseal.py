@@ -84,6 +84,7 @@ class PeerUnseal:
             return
         if credentials.not_after <= self._cluster.clock.time():  # the peers decide, since this clock may be wrong
             _log.warning("this node was down for too long to be unsealed by its peers: unseal it with key shares")
+        await self._cluster.load_disk_id()
         await self._cluster.set_credentials(credentials)
         await self._cluster.start_networking()
         self._request_task = asyncio.create_task(self._retry_until_unsealed(), name="request the root key from peers")

@@ -125,6 +125,7 @@ _FORMATS = (
         previous_configuration="previous_members",
     ),
     _WireFormat(messages.Greeting, "greeting", address="address"),
+    _WireFormat(messages.DiskClaim, "disk_claim", disk_id="disk_id"),
     _WireFormat(messages.Receipt, "receipt"),
 )
 _BY_CLASS = {wire_format.message_class: wire_format for wire_format in _FORMATS}

@@ -234,8 +234,15 @@ class Greeting:
 
 
 @record_class(frozen=True, slots=True)
+class DiskClaim:
+    """Follows the greeting. It counts only if the certificate has no disk ID, as in a ``peer.json`` from 0.7.0."""
+
+    disk_id: str
+
+
+@record_class(frozen=True, slots=True)
 class Receipt:
     """Reports that another part of a large message has arrived."""
 
 
-Frame = Message | Greeting | Receipt
+Frame = Message | Greeting | DiskClaim | Receipt

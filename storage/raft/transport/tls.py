@@ -24,7 +24,7 @@ from ....framework.clients.dialing import connect_tls
 from ..interface import Server, peer_name
 from .base import Receiver, is_on_replication_stream
 from .codec import MAX_MESSAGE_BYTES, MalformedMessage, decode, encode
-from .messages import AppendEntriesResponse, Frame, Greeting, InstallSnapshotResponse, Message, Receipt
+from .messages import AppendEntriesResponse, DiskClaim, Frame, Greeting, InstallSnapshotResponse, Message, Receipt
 
 _log = logging.getLogger(__name__)
 
@@ -96,7 +96,7 @@ class PeerConnection(asyncio.Protocol):
         self._loop = asyncio.get_running_loop()
         self._next_receipt_at = -inf
         self.peer = ""  # see ``peer_name``
-        self.identity = "", ""  # the node ID and the disk ID in its certificate
+        self.identity = "", ""  # the node ID and the disk ID, from its certificate or its ``DiskClaim``
         self.greeting: Greeting | None = None
         self.receipts = 0
         self.opened_at = inf
@@ -127,6 +127,8 @@ class PeerConnection(asyncio.Protocol):
         _enable_tcp_keepalive(stream)
         self._transport, self.identity, self.opened_at = stream, (peer, disk_id_of(certificate)), self._loop.time()
         self.send(encode(Greeting(self._owner.address)))
+        if self._owner.disk_id:
+            self.send(encode(DiskClaim(self._owner.disk_id)))
         self._owner.register(self)
 
     def data_received(self, data: bytes) -> None:
@@ -161,6 +163,11 @@ class PeerConnection(asyncio.Protocol):
             if len(frame.address) > _MAX_ADDRESS_LENGTH or not frame.address.isprintable():
                 raise MalformedMessage("invalid address in the greeting")
             self.greeting = frame
+        elif isinstance(frame, DiskClaim):
+            self.identity = self.identity[0], self.identity[1] or frame.disk_id
+            if self._owner.name_of(self) != self.peer:
+                _log.warning("rejected a cluster connection: node %s has started on a replaced disk", self.peer)
+                self.close()
         elif frame is not None:
             if is_on_replication_stream(frame):
                 self._owner.incoming_streams[self.peer] = self
@@ -217,6 +224,8 @@ class TlsTransport:
         self.identify = identify
         self.address = ""
         """The ``host:port`` that this node advertises on new connections."""
+        self.disk_id = ""
+        """If set, this node sends a ``DiskClaim`` on new connections."""
         self._client, self._server = client, server
         self._listen = listen
         self._listener: asyncio.Server | None = None
@@ -253,7 +262,7 @@ class TlsTransport:
         if not self.started:
             return
         for peer, connections in list(self._connections.items()):
-            if any(peer_name(peers, *connection.identity) != peer for connection in connections):
+            if any(self.name_of(connection) != peer for connection in connections):
                 self.reconnect(peer)
         addresses = {server.id: server.address for server in peers}
         for peer, (address, task) in list(self._dialing.items()):
@@ -319,9 +328,12 @@ class TlsTransport:
 
     # Called by the connections
 
+    def name_of(self, connection: PeerConnection) -> str:
+        return peer_name(self._peers, *connection.identity)
+
     def register(self, connection: PeerConnection) -> None:
         """Add an authenticated connection, and notify the receiver if it is the first one to its peer."""
-        connection.peer = peer_name(self._peers, *connection.identity)
+        connection.peer = self.name_of(connection)
         # A peer dials only while it lacks a connection. If this node has had enough for longer than a handshake can
         # take, the two did not just dial at the same time: the peer's ends are gone, and no reset has arrived here.
         cutoff = connection.opened_at - _CONNECT_TIMEOUT_SECONDS

@@ -12,6 +12,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster
 from .test_cluster import wait_for_leader
+from .test_peer_unseal import PEER, start_node
 from .test_returning_members import start_again
 
 pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
@@ -45,6 +46,22 @@ async def test_an_old_disk_does_not_help_to_undo_a_write(tmp_path):
         assert await (await wait_for_leader(a, b)).cluster.read("some/key") == b"new"
         await eventually(lambda: old.cluster.engine.status.removed)
         assert await old.store.get("some/key") is None
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_peer_json_without_a_disk_id_lets_only_the_members_disk_vote(tmp_path, is_replaced):
+    async with cluster(tmp_path, *"abc", seals=PEER, patience=1) as (nodes, key):
+        await asyncio.sleep(2)  # for the renewal that follows a join
+        nodes[2].cluster.disk_id = ""  # as in release 0.7.0
+        await nodes[2].cluster.peer_unseal.save_credentials()
+        if is_replaced:
+            await replace_disk(nodes, 2, tmp_path, key)
+        for node in reversed(nodes):
+            await node.stop()
+        b, c = await start_node(nodes, 1, tmp_path), await start_node(nodes, 2, tmp_path)
+        await b.seal.unseal(key)
+        await asyncio.sleep(20)
+        assert (b.is_leader or c.is_leader, c.seal.sealed) == (not is_replaced, is_replaced)
 
 
 @pytest.mark.parametrize("has_lost_its_log", [False, True])

@@ -57,6 +57,7 @@ WIRE_FORMATS = [
         {"type": "snapshot_ack", "term": 3, "number": 1, "offset": 99},
     ),
     (messages.Greeting(address="host:8201"), {"type": "greeting", "address": "host:8201"}),
+    (messages.DiskClaim(disk_id="0a"), {"type": "disk_claim", "disk_id": "0a"}),
     (messages.Receipt(), {"type": "receipt"}),
     (messages.ReadIndex(request_id=7), {"type": "read_index", "id": 7}),
     (messages.ReadIndexResponse(request_id=7, index=8), {"type": "read_answer", "id": 7, "index": 8}),
