@@ -154,6 +154,10 @@ class ClusterNode(Listener):
             return None
         return member if member is not None and member.accepts_disk(disk_id_of(certificate)) else None
 
+    def is_outdated(self, transport: asyncio.BaseTransport) -> bool:
+        """Return whether an accepted connection was verified with earlier credentials, whose CA may have leaked."""
+        return transport.get_extra_info("sslcontext") is not self.tls.server
+
     async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
         """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
 

@@ -112,13 +112,15 @@ class RequestForwarder:
         for attempt in self._connecting:
             if not attempt.expired():
                 attempt.reschedule(0.0)  # time out immediately
-        for connection in self._idle:
-            connection.writer.transport.abort()
-        self._idle.clear()
+        self._close_idle()
         if not graceful:
             self._abort(self._busy)
         elif self._busy:
             asyncio.get_running_loop().call_later(_RESET_GRACE_SECONDS, self._abort, self._busy.copy())
+
+    def _close_idle(self) -> None:
+        while self._idle:
+            self._idle.pop().writer.transport.abort()
 
     def _abort(self, connections: set[_Connection]) -> None:
         """Abort those of ``connections`` that still have a request in flight."""
@@ -152,6 +154,7 @@ class RequestForwarder:
             finally:
                 client.has_no_limit = had_no_limit
             if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
+                self._close_idle()  # each of them would cost another attempt
                 raise NoActiveNode
             return response
 
@@ -284,6 +287,11 @@ class RequestForwarder:
 
         async def handle(request: HttpRequest) -> HttpResponse:
             transport = request.protocol.transport
+            if transport is not None and cluster.is_outdated(transport):
+                response = build_error_response(503, ["the active node has a new cluster certificate; try again"])
+                response.headers[OUTCOME] = NOT_STARTED  # so a member sends it again, on a new connection
+                response.force_close()
+                return response
             # Not 403, which would make clients discard their tokens. The sender was a member until a moment ago.
             rejection = (
                 503,

@@ -28,7 +28,7 @@ HSTS = "max-age=31536000; includeSubDomains"
 OUTCOME = "X-Caveau-Outcome"
 """The header that tells a forwarding node or proxy whether it may send a request again after a 503."""
 NOT_STARTED = "not-started"
-"""The request was forwarded for a term in which this node does not lead, and it will never be executed."""
+"""The request was forwarded for another term or on an outdated connection, and it will never be executed."""
 UNKNOWN = "unknown"
 """The request may have taken effect, so sending it again could undo a later write."""
 

@@ -215,6 +215,9 @@ class Link:
     def find_member(self, transport: asyncio.BaseTransport) -> Server | None:
         return self._engine.server if self.members else None
 
+    def is_outdated(self, transport: asyncio.BaseTransport) -> bool:
+        return False
+
     def missing_voters(self) -> tuple[Server, ...]:
         return ()
 

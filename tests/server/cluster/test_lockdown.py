@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 
 import aiohttp
 import pytest
 from caveau.framework.errors import StoreError
-from caveau.server.cluster.port import UNSEAL_ALPN
+from caveau.server.cluster.port import FORWARD_ALPN, UNSEAL_ALPN
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
 
@@ -72,6 +72,26 @@ async def test_the_old_ca_obtains_no_new_root_key_and_loses_its_connections(tmp_
         assert await has_one_ca(servers.nodes["b"])
         await eventually(lambda: not copy.engine.status.connected, 2)
         assert [await copy.fetch_node_info(server) for server in others] == [None, None]
+
+
+async def test_a_forwarding_connection_from_the_old_ca_serves_no_more_requests(tmp_path):
+    """Its holder could claim any client address and client certificate, and log in with those."""
+    async with (
+        three_servers(tmp_path, extra_config=PEER_SEAL) as servers,
+        copy_of(servers.nodes["c"], tmp_path / "copy") as (copy, others),
+    ):
+        reader = asyncio.StreamReader()
+        connection, _ = await copy.connect(others[0], FORWARD_ALPN, lambda: asyncio.StreamReaderProtocol(reader))
+
+        async def forward():
+            connection.write(b"GET /v1/sys/init HTTP/1.1\r\nHost: a\r\n\r\n")
+            return int((await reader.readuntil(b"}\n")).split()[1])
+
+        with closing(connection):
+            assert await forward() == 200
+            await lock_down(servers, servers.nodes["b"])
+            assert await forward() == 503
+            await servers.nodes["b"].write("cubbyhole/key", value="a standby's clients notice nothing")
 
 
 async def test_the_next_leader_finishes_the_replacement_and_peers_still_unseal_each_other(tmp_path):
