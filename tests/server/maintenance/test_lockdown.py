@@ -232,7 +232,8 @@ async def test_a_pending_lockdown_cannot_be_disturbed_without_permission(server,
     wrong_share = {"key": "ab" * 32, "nonce": started["verification_nonce"]}
     for token in ("", await server.token(["default"])):
         for op, step, body in (("delete", "init", {}), ("delete", "verify", {}), ("update", "verify", wrong_share)):
-            with pytest.raises(PermissionDenied):
+            with pytest.raises(PermissionDenied) as denial:
                 await server.call(op, f"sys/{target}/{step}", body, token)
+            assert token or "lockdown always requires a token" in denial.value.messages[-1]
     await verify(server, started)
     assert await accepts(server, started["root_token"])
