@@ -16,10 +16,20 @@ from ..invocation import Invocation
 from . import installation, own_ca
 from .local_server import LocalServer
 from .service import Service
-from .site import LOCAL_NAMES, Site, machine_names
+from .site import LOCAL_NAMES, Site, load_config, machine_names
 
 PROFILE_PATH = Path("/etc/profile.d/caveau.sh")
 """The shell profile script that sets the server's address and CA certificate for new login shells."""
+
+
+def _describe_unseal_key(site: Site) -> str:
+    """After a rotation to another file, the setup's file has the old key, which opens no new snapshot."""
+    from ...storage.seals.static import decode_key
+
+    sources = [seal.options.get("current_key") for seal in load_config(site).active_seals]
+    if f"file://{site.unseal_key}" in sources and (key := decode_key(site.unseal_key.read_bytes())):
+        return key.hex()
+    return f"is not shown, because the seal in {site.config_file} was changed"
 
 
 def deliver_credentials(
@@ -41,7 +51,7 @@ def deliver_credentials(
         "User            admin\n"
         f"Password        {password}\n"
         f"Recovery key    {recovery_key or 'was shown before'}\n"
-        f"Unseal key      {site.unseal_key.read_text()}\n"
+        f"Unseal key      {_describe_unseal_key(site)}\n"
     ) + "".join(f"Authenticator   {url}\n" for url in totp_urls)
     if root_token:
         text += f"Root token      {root_token}\n"

@@ -103,3 +103,14 @@ def test_the_ca_certificate_for_clients_survives_a_damaged_issuer(home):
     home.damage("*/authorities", mask=3)
     assert home.setup().returncode == 0
     assert file.read_bytes() == certificate != b""
+
+
+@pytest.mark.long
+def test_a_replaced_unseal_key_is_not_shown_as_the_one_to_keep(home):
+    config, new_key = home.path / ".config/caveau/caveau.hcl", home.path / "new.key"
+    old_key = config.with_name("unseal.key").read_text()
+    new_key.write_text(os.urandom(32).hex())
+    seal = f'seal "static" {{\ncurrent_key_id = "2"\ncurrent_key = "file://{new_key}"'
+    config.write_text(config.read_text().replace("current_key", "previous_key").replace('seal "static" {', seal))
+    result = home.setup("-new-password")
+    assert (result.returncode, old_key in result.stdout) == (0, False), result.stderr
