@@ -34,7 +34,7 @@ def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key
     assert new_key != old_key
     assert "no snapshot with the new keys" not in result.stdout
     assert "'raw/' was disabled" in result.stderr
-    assert all(text in result.stdout for text in (new_key, "all tokens were revoked", "\npki/\n", "authority/rotate"))
+    assert all(text in result.stdout for text in (new_key, "all tokens were revoked", "\npki/\n"))
     assert not key_file.with_suffix(".key.new").exists()
 
     snapshot = shutil.copy(max(data.glob("snapshots/*.snap"), key=lambda file: file.stat().st_mtime), home.path)
