@@ -14,6 +14,7 @@ from secrets import token_hex
 from threading import Lock
 
 from ...framework.errors import RequestTooLarge, StoreError
+from ...framework.host.paths import list_directory
 from ..large_files import check_free_space, remove_gradually
 from ..raft.log.disk import is_disk_full
 
@@ -52,7 +53,7 @@ class Scratch:
         """Create a directory, after removing leftovers if this is the first use."""
         with self._clearing:
             if not self._cleared:
-                for leftover in self._root.glob("[0-9a-f]" * 2 * _NAME_BYTES):
+                for leftover in list_directory(self._root, "[0-9a-f]" * 2 * _NAME_BYTES):
                     shutil.rmtree(leftover, ignore_errors=True)
                 self._cleared = True
             directory.mkdir(mode=0o700, parents=True)
