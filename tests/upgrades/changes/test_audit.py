@@ -1,7 +1,7 @@
 """What the audit log must and must not contain."""
 
 import pytest
-from caveau.tests.support.released import V0_5
+from caveau.tests.support.released import V0_5, V0_7
 
 from .comparison import compared_with
 
@@ -26,3 +26,17 @@ def test_the_client_gets_its_refresh_token_and_the_log_has_other_metadata(api, l
     meta = {"oauth2_refresh_token": "from the provider", "role": "family"}
     assert api.read("auth/token/lookup-self", api.token(meta=meta))["meta"] == meta
     assert '"role":"family"' in log.read_text()
+
+
+@compared_with(V0_7)
+def test_rotation_deletes_only_the_files_that_a_release_has_rotated(release, api, tmp_path):
+    own, other = tmp_path / "audit-1700000000000000000.log", tmp_path / "audit-2.log"
+    own.touch()
+    other.touch()
+    options = {"file_path": str(tmp_path / "audit.log"), "rotate_bytes": "100", "rotate_max_files": "1"}
+    api.write("sys/audit/file", {"type": "file", "options": options})
+    for _ in range(3):
+        api.token()
+    assert not own.exists()
+    with release.fixed():
+        assert other.exists()
