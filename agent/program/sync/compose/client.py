@@ -137,4 +137,4 @@ class Compose:
 
 
 def _not_understood() -> ProjectError:
-    return ProjectError("command", "The output is not that of Docker Compose 2.26 or newer. Use command instead.")
+    return ProjectError("command", "The output is not that of Docker Compose 2.20 or newer. Use command instead.")
