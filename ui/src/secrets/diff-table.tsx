@@ -19,7 +19,7 @@ export function DiffTable({ title, headers, before, after }: Props): JSX.Element
   const differences = diffSecrets(before, after);
   const mask = (text: string): string => (visible ? text : "••••••••");
   return (
-    <section>
+    <section class="differences">
       <h2>{title}</h2>
       <p>
         <button type="button" aria-pressed={visible} onClick={() => setVisible(!visible)}>
