@@ -21,6 +21,7 @@ PUT_SQL = "INSERT INTO entries VALUES (?, ?)"
 """Writes or deletes one entry."""
 VALUE_SIZE = "CASE typeof(v) WHEN 'integer' THEN (SELECT length(v) FROM large WHERE id = kv.v) ELSE length(v) END"
 """The size of the value of a row of ``kv``. SQLite does not read the value for it."""
+RAFT_STATE_PATTERN = f"state-{'[0-9a-f]' * 16}.sqlite3"  # not a copy that the owner has made
 OWN_RAFT_SNAPSHOT_PREFIX = "own-snapshot/own-"
 DATABASE_FILE_NAME = "caveau.sqlite3"
 """Name of the file in the directory of a ``storage "sqlite"``."""

@@ -22,7 +22,7 @@ from .log.disk import Disk
 from .log.log_end import LogEndFile
 from .log.raft_log import RaftLog
 from .log.retention import Base, Retention
-from .log.wal import REPAIR_HINT, SEGMENT_BYTES, SEGMENT_SUFFIX, Wal, probe_free_space
+from .log.wal import REPAIR_HINT, SEGMENT_BYTES, SEGMENT_PATTERN, Wal, probe_free_space
 from .state_machine.base import INITIAL_INDEX, StateMachine
 from .state_machine.sqlite import SqliteStateMachine
 from .state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
@@ -256,7 +256,7 @@ class NodeStorage:
 
 def _check_segment_sizes(directory: Path) -> None:
     """Raise StoreError if a segment of the log was truncated, which ``Wal`` would take for the end of the log."""
-    for segment in list_directory(directory, f"*{SEGMENT_SUFFIX}"):
+    for segment in list_directory(directory, SEGMENT_PATTERN):
         if (size := segment.stat().st_size) < SEGMENT_BYTES:
             raise StoreError(f"{segment.name} of the Raft log is damaged: it is truncated at byte {size}")
 

@@ -15,9 +15,11 @@ from pathlib import Path
 from ...framework.errors import StoredByNewer
 from ...framework.host.files import UNREADABLE_ERRNOS, sync_path
 from ...framework.host.paths import exists, list_directory
-from ..table import PUT_SQL, is_corruption
+from ..table import PUT_SQL, RAFT_STATE_PATTERN, is_corruption
 from .log.disk import Disk
-from .log.wal import INCOMPLETE_MARKER, SEGMENT_SUFFIX, mark_incomplete
+from .log.log_end import LOG_END_FILE_NAME
+from .log.retention import BASE_FILE_NAME, RETAINED_PATTERN
+from .log.wal import INCOMPLETE_MARKER, SEGMENT_PATTERN, mark_incomplete
 from .state_machine import state_file
 from .state_machine.base import INITIAL_INDEX
 from .state_machine.unseal_copy import UnsealCopy
@@ -26,13 +28,16 @@ _PREFIX = "set-aside-"
 _LEAVING, _RETURNING = f"{_PREFIX}leaving", f"{_PREFIX}returning"
 """The names of a subdirectory while files are moved into or out of it, so that an interrupted move can be completed."""
 _DATA_PATTERNS = (
-    "state-*.sqlite3",
-    "state-*.sqlite3-*",
-    "staged-*",
-    f"*{SEGMENT_SUFFIX}",
-    "spare*",
-    "*.retained",
-    "log-*",
+    RAFT_STATE_PATTERN,
+    f"{RAFT_STATE_PATTERN}-*",
+    "staged-*.sqlite3",
+    "staged-*.sqlite3-*",
+    SEGMENT_PATTERN,
+    "spare",
+    "spare[0-9]",
+    RETAINED_PATTERN,
+    BASE_FILE_NAME,
+    LOG_END_FILE_NAME,
 )
 """The state file comes first, so that the next start finds it missing if a crash interrupts the move. A spare contains
 records of old segments, whose numbers a new log would use again."""

@@ -20,7 +20,7 @@ from ..raft.log.log_end import read_log_end
 from ..raft.log.raft_log import RaftLog
 from ..raft.log.retention import Base
 from ..raft.log.salvage import SalvagedLog
-from ..raft.log.wal import SEGMENT_SUFFIX, Entry, segment_name
+from ..raft.log.wal import SEGMENT_PATTERN, Entry, segment_name
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.sqlite import SqliteStateMachine
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy, read_rows
@@ -86,7 +86,7 @@ def heal_log(location: Location, state: SqliteStateMachine, log: RaftLog, cause:
         return False
     with file_errors(location.directory), work_directory(location):
         current = segment_name(log.wal.start_again(log.entries[-1]))
-        segments = sorted(list_directory(location.directory, f"*{SEGMENT_SUFFIX}"))
+        segments = sorted(list_directory(location.directory, SEGMENT_PATTERN))
         _replace(location, [file for file in segments if file.name != current], cause)
     log.wal.compact(log.last_index)
     return True

@@ -14,10 +14,10 @@ from pathlib import Path
 from ...framework.errors import DamagedFile, StoreError, StoreInUse
 from ...framework.host.paths import exists, list_directory
 from ...framework.records import record_class
-from ..table import DATABASE_FILE_NAME, OWN_RAFT_SNAPSHOT_PREFIX, sqlite_store_error
+from ..table import DATABASE_FILE_NAME, OWN_RAFT_SNAPSHOT_PREFIX, RAFT_STATE_PATTERN, sqlite_store_error
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}
-_RAFT_PATTERNS = ("state-*.sqlite3*", "staged-*.sqlite3*", "*.wal")
+_RAFT_PATTERNS = (f"{RAFT_STATE_PATTERN}*", "staged-*.sqlite3*", "*.wal")
 FIRST_STATE_FILE_NAME = f"state-{1:016x}.sqlite3"
 
 
@@ -68,8 +68,8 @@ class Location:
         # A WAL without its database shows that the newest state file is the one that is missing.
         names = (
             file.name.removesuffix("-wal")
-            for file in list_directory(self.path, "state-*.sqlite3*")
-            if file.name[-4:] != "-shm"
+            for file in list_directory(self.path, f"{RAFT_STATE_PATTERN}*")
+            if file.suffix in (".sqlite3", ".sqlite3-wal")
         )
         return self.path / max(names, default=FIRST_STATE_FILE_NAME)
 

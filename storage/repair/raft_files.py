@@ -16,9 +16,9 @@ from ..raft.log import commands
 from ..raft.log.commands import EntryKind
 from ..raft.log.disk import Directory
 from ..raft.log.log_end import read_log_end
-from ..raft.log.retention import RETAINED_SUFFIX
+from ..raft.log.retention import RETAINED_PATTERN, RETAINED_SUFFIX
 from ..raft.log.salvage import SalvagedLog, SegmentData, salvage_segments
-from ..raft.log.wal import SEGMENT_SUFFIX, Entry, Wal
+from ..raft.log.wal import SEGMENT_PATTERN, Entry, Wal
 from ..raft.quarantine import is_caused_by_damage
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID, POSITION
@@ -27,7 +27,7 @@ from .bad_blocks import read_segment
 from .header import has_damaged_header, only_looks_empty
 from .location import Location
 
-_SUFFIXES = SEGMENT_SUFFIX, RETAINED_SUFFIX
+_PATTERNS = SEGMENT_PATTERN, RETAINED_PATTERN
 
 
 class StatePosition(NamedTuple):
@@ -67,7 +67,7 @@ def read_position(database: Path, *, with_wal: bool = True) -> StatePosition | N
 def segment_numbers_on_disk(location: Location) -> list[int]:
     """Return the numbers of the log's segments, and of the retained ones before them."""
     files = [*location.directory.iterdir()]
-    used, retained = (sorted(int(file.stem, 16) for file in files if file.suffix == suffix) for suffix in _SUFFIXES)
+    used, retained = (sorted(int(file.stem, 16) for file in files if file.match(pattern)) for pattern in _PATTERNS)
     return [*(number for number in retained if not used or number < used[0]), *used]
 
 
@@ -83,7 +83,7 @@ def read_segments(location: Location, first: int) -> Iterator[SalvagedLog]:
 
 
 def read_log(location: Location, *, with_retained: bool = False) -> SalvagedLog:
-    used = (int(file.stem, 16) for file in list_directory(location.directory, f"*{SEGMENT_SUFFIX}"))
+    used = (int(file.stem, 16) for file in list_directory(location.directory, SEGMENT_PATTERN))
     *_, log = read_segments(location, 0 if with_retained else min(used, default=0))
     return log
 

@@ -17,7 +17,7 @@ from ....framework.host.files import sync
 from ....framework.host.paths import exists, is_directory, list_directory
 from ....framework.storage import Physical
 from ....storage.sqlite import SqliteStore
-from ....storage.table import Table
+from ....storage.table import RAFT_STATE_PATTERN, Table
 from ...access.expiry.lease_index import unescape
 from ...access.policy.upgrade import ADVICE, ambiguous_policies
 from ...config import ConfigError, ServerConfig
@@ -110,13 +110,13 @@ def _check_directory(result: Check, path: Path, file: Path | None, seal_config: 
         result.add("Check Storage Access", WARNING, message, _WRONG_USER_ADVICE)
         return False
     has_data = (
-        any(list_directory(directory, "state-*.sqlite3"))
+        any(list_directory(directory, RAFT_STATE_PATTERN))
         or any(list_directory(directory, "*.wal"))
         or (file and exists(file))
     )
     if has_data and not _check_integrity(result, file or directory, seal_config):
         return False
-    if state := max(list_directory(directory, "state-*.sqlite3"), default=None):
+    if state := max(list_directory(directory, RAFT_STATE_PATTERN), default=None):
         result.add(
             "Check Storage Access",
             message="The directory contains Raft data, and only the server can open the Raft log.",

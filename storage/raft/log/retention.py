@@ -17,6 +17,7 @@ from ....framework.host.paths import exists, list_directory
 from ...table import OWN_RAFT_SNAPSHOT_PREFIX
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"
+RETAINED_PATTERN = "[0-9a-f]" * 16 + RETAINED_SUFFIX
 MAX_RETAINED_BYTES = 256 << 20
 _MIN_FREE_BYTES, _MIN_FREE_STATE_COPIES = 256 << 20, 4
 """The space that is left for snapshots and restores, which matter more than the retained log."""
@@ -67,7 +68,7 @@ class Retention:
         """Give up the copy if it takes too much space. A part of the log would be of no use."""
         is_affordable = self.is_needed() or not self.is_space_scarce()
         is_used = self.base or self.awaits_snapshot
-        self._retained_bytes = self._size(f"*{RETAINED_SUFFIX}")
+        self._retained_bytes = self._size(RETAINED_PATTERN)
         if self._retained_bytes > (MAX_RETAINED_BYTES if is_affordable and is_used else 0):
             self.set_base(None)
 
@@ -91,6 +92,6 @@ class Retention:
         else:
             write_private(self._directory / BASE_FILE_NAME, json.dumps(base).encode())
         self.base, self._retained_bytes = base, 0
-        for segment in list_directory(self._directory, f"*{RETAINED_SUFFIX}"):
+        for segment in list_directory(self._directory, RETAINED_PATTERN):
             if base is None or int(segment.stem, 16) < base.segment:
                 segment.unlink(missing_ok=True)

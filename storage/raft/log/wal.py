@@ -13,6 +13,7 @@ Segments whose entries are compacted are deleted or recycled.
 
 from __future__ import annotations
 
+import fnmatch
 import logging
 from collections import deque
 from collections.abc import Callable
@@ -48,6 +49,7 @@ _RETIRED_NAMES = ("retired", "retired2", "retired3")
 """Obsolete segments that become spares once their renaming is durable. Otherwise, a power failure could bring back an
 old name for a file that was already overwritten."""
 SEGMENT_SUFFIX = ".wal"
+SEGMENT_PATTERN = "[0-9a-f]" * 16 + SEGMENT_SUFFIX  # the directory may also have files of its owner
 INCOMPLETE_MARKER = "recovering"
 """The file whose presence shows that the WAL may lack acknowledged records, until the node has recovered them from its
 peers."""
@@ -414,9 +416,7 @@ class Wal:
         for unfinished in (_CREATING_NAME, _PREALLOCATING_NAME, *_RETIRED_NAMES):
             if unfinished in names:
                 self._disk.remove(unfinished)
-        self._segment_numbers = sorted(
-            int(name.removesuffix(SEGMENT_SUFFIX), 16) for name in names if name.endswith(SEGMENT_SUFFIX)
-        )
+        self._segment_numbers = sorted(int(name.split(".")[0], 16) for name in fnmatch.filter(names, SEGMENT_PATTERN))
         recovered = Recovered([])
         if not self._segment_numbers:
             self._activate_segment(self._create_segment(1, 0, 0), 1, 0)

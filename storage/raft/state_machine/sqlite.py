@@ -26,7 +26,7 @@ from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database
 from ...sqlite_wal import has_wal, wal_path
-from ...table import Table, connect, sqlite_store_error
+from ...table import RAFT_STATE_PATTERN, Table, connect, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
 from ..log.wal import Entry
@@ -89,7 +89,7 @@ class SqliteStateMachine:
     def open(self) -> None:
         """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
-            state_paths = sorted(list_directory(self._path, "state-*.sqlite3"))
+            state_paths = sorted(list_directory(self._path, RAFT_STATE_PATTERN))
             self.has_crashed = any(exists(wal_path(path)) for path in state_paths)
             for pattern in ("state.part*", "sending-*.part*", "receiving.part*"):
                 for leftover in list_directory(self._path, pattern):
@@ -97,7 +97,7 @@ class SqliteStateMachine:
             if not state_paths:
                 # SQLite would apply this WAL to the new file, which would then have the position of the old one, but
                 # only some of its pages.
-                for wal in list_directory(self._path, "state-*.sqlite3-wal"):
+                for wal in list_directory(self._path, f"{RAFT_STATE_PATTERN}-wal"):
                     if has_wal(missing := wal.with_suffix(".sqlite3")):
                         raise DamagedFile(missing, f"{missing} is missing, although its write-ahead log exists")
                 partial_path = self._path / "state.part"
@@ -145,7 +145,7 @@ class SqliteStateMachine:
         """Continue with the file that ``replace`` puts in place of the open one, at the same index."""
         with self._checkpoint_lock, self._write_lock:
             replace()
-            self._switch_to(int(max(list_directory(self._path, "state-*.sqlite3")).stem.removeprefix("state-"), 16))
+            self._switch_to(int(max(list_directory(self._path, RAFT_STATE_PATTERN)).stem.removeprefix("state-"), 16))
 
     def reset_digest(self, error: int | None = None) -> None:
         """Declare the stored entries to be the right ones. Thread-safe. Raises StoreError."""
@@ -222,7 +222,7 @@ class SqliteStateMachine:
     def _remove_old_generations(self) -> None:
         """Delete all state files but the current one. Their space is freed when their last reader is done."""
         current = self._generation_path(self._generation)
-        for path in list_directory(self._path, "state-*.sqlite3"):
+        for path in list_directory(self._path, RAFT_STATE_PATTERN):
             if path != current:
                 state_file.discard(path, self._readers.pop(path, lambda: None))
 

@@ -36,3 +36,14 @@ def test_an_interrupted_move_loses_no_file(tmp_path, monkeypatch, generation, re
     quarantine.take_back(tmp_path)
     assert [file.read_text() for file in files] == [file.name for file in files]
     assert not list(tmp_path.glob("set-aside-*"))
+
+
+def test_the_owners_files_are_not_deleted_with_the_damaged_ones(tmp_path):
+    foreign = {"log-2026.txt", "spare-keys", "staged-backup.snap", "x.wal", "x.retained"}
+    own = {"log-base", "log-end", "spare", "spare3", f"{1:016x}.retained", f"staged-{1:016x}.sqlite3-journal"}
+    for name in foreign | own:
+        (tmp_path / name).touch()
+    with closing(Directory(tmp_path)) as disk:
+        quarantine.set_aside(tmp_path, disk, UnsealCopy("a", {}, Configuration()))
+    quarantine.delete_set_aside(tmp_path)
+    assert {*os.listdir(tmp_path)} & (foreign | own) == foreign

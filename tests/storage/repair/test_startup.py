@@ -189,3 +189,12 @@ resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))
 print(check_files(pathlib.Path(sys.argv[1])))
 """
     assert subprocess.check_output([sys.executable, "-B", "-c", program, path], text=True) == "[]\n"
+
+
+@pytest.mark.parametrize(
+    "name", ["x.wal", "x.retained", f"._{SEGMENT}", "state-old.sqlite3", "state-0.sqlite3", f"{STATE}.bak"]
+)
+def test_a_file_that_only_resembles_those_of_the_node_is_left_alone(tmp_path, name):
+    (write_raft(tmp_path, batches(20), applied=10) / name).write_text("the owner's")
+    assert start(tmp_path) == ALL_ROWS
+    assert (tmp_path / name).read_text() == "the owner's"

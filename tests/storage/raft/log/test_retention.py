@@ -42,3 +42,10 @@ def test_the_copy_is_given_up_if_it_takes_too_much_space(tmp_path, monkeypatch, 
     monkeypatch.setattr(retention, limit, 150 if "RETAINED" in limit else shutil.disk_usage(tmp_path).total)
     offer(tmp_path, log, 3)
     assert (log.base, list(tmp_path.iterdir())) == (None, [])
+
+
+@pytest.mark.parametrize("base", [BASE, None])
+def test_another_file_with_the_same_suffix_is_kept(tmp_path, base):
+    (tmp_path / "x.retained").touch()
+    Retention(tmp_path).set_base(base)
+    assert (tmp_path / "x.retained").exists()
