@@ -123,7 +123,9 @@ def install(*, remove: bool = False) -> list[Path]:
     fish = home / ".config" / "fish"
     if fish.is_dir():
         file, text = fish / "completions" / f"{name}.fish", _FISH_SCRIPT.format(name=name, program=executable)
-        if remove and file.exists():
+        if file.exists() and f"function __complete_{name}\n" not in file.read_text(errors="replace"):
+            sys.stderr.write(f"{file} has other completions, and was left alone.\n")
+        elif remove and file.exists():
             file.unlink()
             changed.append(file)
         elif not remove and not (file.exists() and file.read_text() == text):

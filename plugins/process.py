@@ -6,6 +6,7 @@ import asyncio
 import itertools
 import logging
 import os
+import re
 import shutil
 import signal
 import ssl
@@ -246,8 +247,8 @@ class ProcessPool:
 def _create_socket_directory() -> str:
     """Create a private directory for a plugin's sockets, and remove those that killed servers have left behind."""
     for directory in Path(tempfile.gettempdir()).glob(f"{_DIRECTORY_PREFIX}*-*"):
-        server_pid = directory.name.removeprefix(_DIRECTORY_PREFIX).partition("-")[0]
-        if server_pid.isdecimal() and not psutil.pid_exists(int(server_pid)):
+        match = re.fullmatch(_DIRECTORY_PREFIX + r"([0-9]{1,9})-[a-z0-9_]{8}", directory.name)  # as from mkdtemp
+        if match and not psutil.pid_exists(int(match[1])):
             shutil.rmtree(directory, ignore_errors=True)
     return tempfile.mkdtemp(prefix=f"{_DIRECTORY_PREFIX}{os.getpid()}-")
 

@@ -178,6 +178,8 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
     work = destination.with_name(f"{destination.name}.restoring")
     if exists(destination) and not os.access(destination.parent, os.W_OK):
         work = site.state / work.name
+    if snapshot.resolve().is_relative_to(work.resolve()):
+        raise CommandError(f"The restore empties {work}, so move the snapshot elsewhere first.", 1)
     site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
     shutil.rmtree(work, ignore_errors=True)  # left by a killed restore
     work.mkdir(mode=0o700, parents=True)

@@ -74,6 +74,10 @@ def test_completion_is_installed_for_each_shell_and_removed_again(tmp_path: Path
     assert (tmp_path / ".bashrc").read_text() == "alias ll='ls -l'\n"
     assert "caveau" not in (tmp_path / ".zshrc").read_text()
     assert not fish.exists()
+    fish.write_text("# mine")
+    for flag in ("-autocomplete-install", "-autocomplete-uninstall"):
+        run(str(binary), flag)
+        assert fish.read_text() == "# mine"
 
 
 AWKWARD_NAME = """a b'c" $(echo d);`e` é:=*!"""

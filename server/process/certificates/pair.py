@@ -155,10 +155,14 @@ def load_or_create_pair(listener: ListenerConfig) -> CertificatePair:
     written.
     """
     if (pair := CertificatePair.read_intact(listener.tls_cert_file)) is None:
-        if os.path.lexists(listener.tls_cert_file):
-            _log.warning("%s is damaged or unreadable, and is replaced", listener.tls_cert_file)
         pair = _create_temporary_pair(listener.tls_acme_domains)
         try:
+            if os.path.lexists(listener.tls_cert_file):  # It could also be the only copy of someone else's key.
+                kept = f"{listener.tls_cert_file}.replaced-{os.urandom(4).hex()}"
+                os.rename(listener.tls_cert_file, kept)
+                _log.warning(
+                    "%s is damaged or unreadable, and is replaced; it is kept as %s", listener.tls_cert_file, kept
+                )
             write(listener.tls_cert_file, pair.pem)
         except OSError as error:
             prefix = f"{listener.origin}: " if listener.origin else ""
