@@ -339,10 +339,13 @@ async def test_a_server_whose_root_key_is_outdated_waits_for_shares(node: Node) 
 
 
 async def test_a_share_returns_503_until_a_joining_node_has_its_keyring(monkeypatch):
-    monkeypatch.setattr("caveau.server.seal.unseal._KEYRING_TIMEOUT_SECONDS", 0.0)
+    async def time_out(seconds, event):
+        """A real timeout cancels the task, after which Python 3.11 does not trace the caller's next lines."""
+
     node, key = await start_with_seal(ShamirSeal())
     await node.core.seal()
     node.core.accepts_shares.clear()
+    monkeypatch.setattr("caveau.framework.concurrency.tasks.wait_at_most", time_out)
     with pytest.raises(Unavailable, match="has not received its data"):
         await node.core.unseal(key)
     node.core.accepts_shares.set()
