@@ -63,7 +63,8 @@ class Nodes(contextlib.ExitStack):
 
     def assert_serves(self, api):
         value = {"value": os.urandom(8).hex()}
-        until(lambda: api.call("POST", "cubbyhole/a", value).ok, problem=api.server.log.read_text)
+        # A standby can briefly redirect while it and the leader have different CAs, and then nothing is written.
+        until(lambda: api.call("POST", "cubbyhole/a", value).status < 300, problem=api.server.log.read_text)
         until(lambda: api.call("GET", "cubbyhole/a").body.get("data") == value, problem=api.server.log.read_text)
 
 
