@@ -37,7 +37,7 @@ async def adapt_schedules(site: Site, view: ReadView, now: float) -> tuple[dict[
         Status,
         ledger_key,
     )  # fmt: skip
-    from ...server.maintenance.snapshots.retention import Ledger, read_ledger
+    from ...server.maintenance.snapshots.retention import FileLedger, read_ledger
 
     changes: dict[str, bytes | None] = {}
     for name in await view.list(CONFIG_PREFIX):
@@ -51,7 +51,7 @@ async def adapt_schedules(site: Site, view: ReadView, now: float) -> tuple[dict[
     if options["storage_type"] != "local" or Path(options["path_prefix"]).parts[-2:] != site.snapshots.parts[-2:]:
         return changes, False
     changes[CONFIG_PREFIX + _NAME] = replace(schedule, options={**options, "path_prefix": str(site.snapshots)}).dump()
-    changes[ledger_key(_NAME)] = replace(Ledger.load(changes[ledger_key(_NAME)] or b""), mount_point="").dump()
+    changes[ledger_key(_NAME)] = replace(FileLedger.load(changes[ledger_key(_NAME)] or b""), mount_point="").dump()
     return changes, True
 
 

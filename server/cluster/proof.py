@@ -17,6 +17,7 @@ from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
 from ...framework.records import record_class
 from ...framework.settings import Settings
+from ...framework.stored_record import later_field
 
 TOKEN_ID_BYTES = 9
 """Length of the name in a join token, in bytes; the rest is the secret."""
@@ -34,7 +35,9 @@ class JoinRequest(Settings):
     public_key: Annotated[str, Field("Public key for the node's certificate, as base64-encoded DER.")] = ""
     answer: Annotated[str, Field("Base64-encoded proof that the node knows the challenge or the join token.")] = ""
     token: Annotated[str, Field("Name of the node's join token. Omitted when responding to a challenge.")] = ""
-    keeps_disk_id: Annotated[bool, Field("If true, the node stores the disk ID of this admission.")] = False
+    keeps_disk_id: Annotated[bool, Field("If true, the node stores the disk ID of this admission.")] = later_field(
+        False
+    )
 
     @property
     def claims(self) -> tuple[str | bool, ...]:

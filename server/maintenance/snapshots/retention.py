@@ -32,7 +32,7 @@ _MAX_UNSEEN_NAMES = 1000
 
 
 @record_class(frozen=True, slots=True)
-class Ledger(StoredRecord):
+class FileLedger(StoredRecord):
     """What a schedule knows about its destination. Times are in seconds since the epoch."""
 
     destination: str = ""
@@ -52,13 +52,13 @@ class Ledger(StoredRecord):
     mount_point: str = ""
     """Where the disk of the last snapshot was mounted, unless it also holds the data."""
 
-    def adopt(self, names: Iterable[str], now: float) -> Ledger:
+    def adopt(self, names: Iterable[str], now: float) -> FileLedger:
         if not (added := {*names} - {*self.files}):
             return self
         newest = max(added, key=lambda name: (not name.endswith(INCOMPLETE_SUFFIX), name))
         return replace(self, files=(*self.files, *sorted(added)), spared={**self.spared, newest: now})
 
-    def after_restore(self, before: Ledger | None, now: float) -> Ledger:
+    def after_restore(self, before: FileLedger | None, now: float) -> FileLedger:
         """Return this ledger of a snapshot, combined with that of the data that the snapshot has replaced."""
         if before is None or self.destination not in ("", before.destination):
             return replace(self, adopts_until=now)
@@ -81,15 +81,15 @@ class Carryover(NamedTuple):
     """What the server knew before a restore. The destinations do not go back in time with the data."""
 
     cluster_id: str
-    ledgers: Mapping[str, Ledger]
+    ledgers: Mapping[str, FileLedger]
     keys: Mapping[str, str]
     time: float
 
 
-async def read_ledger(view: ReadView, name: str, status: Status, now: float) -> Ledger:
+async def read_ledger(view: ReadView, name: str, status: Status, now: float) -> FileLedger:
     """Return the ledger of a stored schedule, including what an earlier release has done since it was written."""
     raw = await get_intact(view, ledger_key(name))
-    ledger = Ledger.load(raw) if raw else Ledger()
+    ledger = FileLedger.load(raw) if raw else FileLedger()
     if status.keys or not status.url:
         return ledger
     last = max(status.started, time_in_name(status.latest) if status.latest else 0.0)
@@ -102,13 +102,13 @@ class Retention:
 
     def __init__(self, clock: Clock, data: Location | None, is_single: Callable[[], bool]) -> None:
         self._clock, self._data, self._is_single = clock, data, is_single
-        self.ledgers: dict[str, Ledger] = {}
+        self.ledgers: dict[str, FileLedger] = {}
         self._unsaved: set[str] = set()
 
-    def of(self, name: str) -> Ledger:
-        return self.ledgers.get(name) or Ledger()
+    def of(self, name: str) -> FileLedger:
+        return self.ledgers.get(name) or FileLedger()
 
-    def update(self, name: str, ledger: Ledger) -> None:
+    def update(self, name: str, ledger: FileLedger) -> None:
         if self.ledgers.get(name, ledger) != ledger:  # a schedule can be deleted during its snapshot
             self.ledgers[name] = ledger
             self._unsaved.add(name)
@@ -130,7 +130,7 @@ class Retention:
             if (cause := ledger.describe_kept())
         }
 
-    def dismissed(self, name: str) -> Ledger:
+    def dismissed(self, name: str) -> FileLedger:
         """Return a schedule's ledger as it is after the owner has dismissed its problem."""
         ledger = self.of(name)
         until = max([self._clock.time(), *map(time_in_name, ledger.newer)])
@@ -163,12 +163,12 @@ class Retention:
             mount_point = await destination.separate_mount_point(self._data.directory) if self._is_single() else ""
             self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
 
-    def _use_destination(self, schedule: Schedule, destination: Target) -> Ledger:
+    def _use_destination(self, schedule: Schedule, destination: Target) -> FileLedger:
         """Return the ledger, which starts anew in another destination. The owner may have moved the files there."""
         ledger, url = self.of(schedule.name), destination.url(schedule.file_prefix)
         if ledger.destination != url:
             now = self._clock.time()
-            ledger = Ledger(url, ledger.files, 0.0, now, ledger.spared, newer=ledger.newer, reports_foreign=True)
+            ledger = FileLedger(url, ledger.files, 0.0, now, ledger.spared, newer=ledger.newer, reports_foreign=True)
         self.update(schedule.name, ledger)
         return ledger
 

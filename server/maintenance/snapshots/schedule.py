@@ -38,7 +38,7 @@ from .records import STATUS_PREFIX as STATUS_PREFIX
 from .records import UNKNOWN_KEYS, Status
 from .records import Schedule as Schedule
 from .restore_report import RestoreReport
-from .retention import Carryover, Ledger, Retention, read_ledger
+from .retention import Carryover, FileLedger, Retention, read_ledger
 from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted
 
 if TYPE_CHECKING:
@@ -117,7 +117,7 @@ class Schedules:
         if keys == status.keys and not carryover:
             self.retention.ledgers[name] = ledger
             return status
-        status, self.retention.ledgers[name] = replace(status, keys=keys), Ledger()
+        status, self.retention.ledgers[name] = replace(status, keys=keys), FileLedger()
         self.retention.update(name, ledger)
         await self._save_status(name, status)
         return status
@@ -185,7 +185,7 @@ class Schedules:
     def activate(self, schedule: Schedule, status: Status) -> None:
         """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
-        self.retention.ledgers.setdefault(schedule.name, Ledger())
+        self.retention.ledgers.setdefault(schedule.name, FileLedger())
         self._changed.set()
 
     def remove(self, name: str) -> None:
