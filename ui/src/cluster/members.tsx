@@ -7,9 +7,13 @@ export interface Member {
   address: string;
   status: string;
   healthy: boolean;
+  /** A sealed member can take part in Raft, but serves no requests. */
+  sealed?: boolean;
   last_index: number;
   last_contact: string;
 }
+
+export const isServing = (member: Member): boolean => member.healthy && !member.sealed;
 
 /** Renders a table of the nodes with their health and replication lag. */
 export function MembersTable({ members }: { members: Member[] }): JSX.Element {
@@ -24,7 +28,9 @@ export function MembersTable({ members }: { members: Member[] }): JSX.Element {
         member.id,
         member.address,
         member.status === "leader" ? <strong>leader</strong> : member.status,
-        <span class={member.healthy ? "good" : "bad"}>{member.healthy ? "healthy" : "unhealthy"}</span>,
+        <span class={isServing(member) ? "good" : "bad"}>
+          {member.sealed ? "sealed" : member.healthy ? "healthy" : "unhealthy"}
+        </span>,
         formatLogPosition(member),
         member.status === "leader" ? "" : `${member.last_contact} ago`,
       ])}

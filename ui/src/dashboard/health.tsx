@@ -1,6 +1,7 @@
 import { Archive, Bell, FileCheck, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
 import { get, listKeys, nullOnClientError } from "../api";
+import { isServing, type Member } from "../cluster/members";
 import { Badge } from "../components/badge";
 import { Card } from "../components/card";
 import { ListItem, type ListItemProps } from "../components/list-item";
@@ -22,7 +23,7 @@ interface HealthCheck extends ListItemProps {
 
 interface AutopilotState {
   healthy: boolean;
-  servers?: Record<string, { healthy: boolean }>;
+  servers?: Record<string, Member>;
 }
 
 /** Report the server's version and, for a cluster, how many nodes are healthy. */
@@ -32,7 +33,7 @@ async function checkServer(): Promise<HealthCheck> {
     nullOnClientError(get<AutopilotState>("sys/storage/raft/autopilot/state")),
   ]);
   const servers = Object.values(nodes?.servers ?? {});
-  const healthyCount = servers.filter((node) => node.healthy).length;
+  const healthyCount = servers.filter(isServing).length;
   const allHealthy = healthyCount === servers.length && !status.problem_count;
   return {
     icon: Server,
