@@ -62,6 +62,10 @@ async def test_a_peer_json_without_a_disk_id_lets_only_the_members_disk_vote(tmp
         await b.seal.unseal(key)
         await asyncio.sleep(20)
         assert (b.is_leader or c.is_leader, c.seal.sealed) == (not is_replaced, is_replaced)
+        a = await start_node(nodes, 0, tmp_path)
+        await eventually(lambda: not a.seal.sealed)
+        await asyncio.sleep(20)
+        assert c.cluster.engine.status.removed == is_replaced
 
 
 @pytest.mark.parametrize("has_lost_its_log", [False, True])
