@@ -62,9 +62,9 @@ class MachineReportRoutes(RouteGroup):
             reports.record_contact(alias_id, report, p.unchanged_host, now)
             return {"digest": _digest(*await self._with_revisions(req, report.hosts[p.unchanged_host]["projects"]))}
         projects, revisions = await self._with_revisions(req, _parse_projects(p))
-        if projects and report is None:  # A machine that has lost its access must still be able to report that.
-            self._require_access(req)
         report = report or MachineReport(req.caller.meta["role_name"])
+        if projects and not report.hosts:  # A machine that has lost its access must still be able to report that.
+            self._require_access(req)
         previous = report.hosts[p.host]["projects"] if p.host in report.hosts else {}
         for name, project in projects.items():
             if project["failure"]:

@@ -277,3 +277,6 @@ async def test_a_machine_that_never_had_access_cannot_report(server):
         await report(server, token, {APP: 1}, failure="denied")
     await server.call("update", REPORT, {"host": "root@nas"}, token)  # Withdrawing a report needs no access.
     assert not await stored_reports(server)
+    await server.call("update", f"{NAS}/tune", {"notify": True})
+    with pytest.raises(PermissionDenied):
+        await report(server, token, {APP: 1}, failure="denied")
