@@ -55,7 +55,8 @@ def plan(
     changes = [_plan_file(project, state, file, source, secrets, force=not force_command) for file in project.files]
     for change in changes if force_command else ():
         if error := change.objection:
-            has_choice = change.old and error.reason not in ("render", "write")
+            has_values = change.old and values_of(change.file, change.old.data)  # Or an import would erase the secret.
+            has_choice = has_values and error.reason not in ("render", "write")
             keep = _keeping_advice(project, state, change, source, secrets) + "\n" if has_choice else ""
             raise ProjectError(error.reason, f"{error}\n{keep}To take the server's values, run: {force_command}")
     return changes
@@ -122,7 +123,8 @@ def _draft_env(state: State, file: File, old: Content | None, remote: dict[str, 
     if last and last.inputs and not baseline:  # Release 0.7.0 has stored only one digest, which one side may match.
         sides = (side for side in (local, remote) if isinstance(side, dict) and digest(side) == last.values)
         base = next(map(digests_of, sides), None)
-    if not old or base is None or isinstance(local, bytes):
+    # A file without any variable is more likely truncated than edited, and a service must not restart with it.
+    if not old or base is None or isinstance(local, bytes) or not local:
         data = render_env(file, remote, old.data if old else None)
         objection = objections.edit_objection(file, old.data, data, last) if old and old.data != data else None
         return _Draft(data, digest(remote), objection, base or {}, {} if isinstance(local, bytes) else local, remote)

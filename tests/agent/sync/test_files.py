@@ -72,6 +72,17 @@ def test_an_old_value_is_not_taken_for_an_edit_after_an_interrupted_delivery(hos
     assert "PW=hunter2" in ENV.read_text()
 
 
+@pytest.mark.parametrize("rest", ["", "# my notes\n"])
+def test_an_emptied_env_file_is_held_until_it_is_forced(host, rest):
+    host.sync("add", "secret/nas/app")
+    ENV.write_text(rest)
+    output = host.sync(code=2)
+    assert ("-force" in output, "kv import" in output) == (True, False)
+    assert (host.statuses(), ENV.read_text()) == (["edited"], rest)
+    host.sync("-force", ".")
+    assert ENV.read_text() == f"{rest}PW=hunter1\nUSER_NAME=ann\n"
+
+
 @pytest.mark.parametrize("case", ["pruned", "never delivered", "corrected immediately"])
 def test_a_rollback_removes_a_mistyped_variable(host, case):
     if case == "pruned":
