@@ -35,7 +35,7 @@ FAILURES: Final = {
     "write": "a file cannot be written",
 }
 """A host sends only these keywords, so that no value and no output of a command can be part of a report."""
-_STATUSES: Final = ("current", "written", "unknown", "pending", "behind", "restart", "failing")  # from best to worst
+_STATUSES: Final = ("current", "unknown", "pending", "behind", "restart", "failing")  # from best to worst
 _OVERDUE_SECONDS: Final = 3600
 _MAX_NAMED_PROJECTS: Final = 5
 
@@ -119,19 +119,18 @@ class MachineReports:
             projects, last_seen = list[dict[str, Any]](), self._last_seen.get(alias_id, {}).get(host_name)
             for name, project in sorted(host["projects"].items()):
                 secrets, is_pending = {}, project["failure"] == "pending"  # which is a problem only when overdue
-                arrived = "pending" if is_pending else "written" if project.get("files_only") else "current"
                 failed = "restart" if project["failure"] == "restart" else "failing"
                 for path, version in project["secrets"].items():
                     await yielder.maybe_yield()
                     visible_version = version if self.is_readable(path, may) else None
                     status, latest, _ = await self._compare(path, visible_version, last_seen or host["time"])
-                    status = arrived if status == "current" else status
+                    status = "pending" if is_pending and status == "current" else status
                     secrets[path] = {"latest_version": latest, "status": status, "version": version}
                 failure = "" if is_pending else FAILURES.get(project["failure"], project["failure"])
                 status = failed if failure else _worst_status(*secrets.values())
                 projects.append({
-                    "edited": project.get("edited", False), "failure": failure, "name": name, "secrets": secrets,
-                    "status": status,
+                    "edited": project.get("edited", False), "failure": failure,
+                    "files_only": project.get("files_only", False), "name": name, "secrets": secrets, "status": status,
                 })  # fmt: skip
             hosts.append({
                 "last_seen": last_seen and rfc3339(int(last_seen)), "name": host_name, "projects": projects,

@@ -191,7 +191,7 @@ def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, 
     reports = {"a": {"failure": "restart"}, "b": {"files_only": True, "edited": True, "secrets": {"secret/immich": 2}}}
     machine.write("identity/machine-report", host="ann@pi", projects=reports)
     page.click("pi")
-    for text in ("need a restart", "written", "keeps edits"):
+    for text in ("need a restart", "has no command", "keeps edits"):
         page.wait_for_text(text)
     page.click("Turn notifications off")
     page.wait_for_text("Turn notifications on")

@@ -31,7 +31,7 @@ def status(run: Invocation) -> int:
             run.echo(f"\n{'All projects' if len(affected) == len(projects) > 1 else ', '.join(affected)}: {message}")
         if not is_running:
             run.echo('\nThe service is not running. Unless cron runs "caveau sync", run: caveau sync install')
-    return 0 if projects and all(project["status"] in ("current", "written") for project in projects) else 2
+    return 0 if projects and all(project["status"] == "current" for project in projects) else 2
 
 
 def _describe(record: Record) -> dict[str, Any]:
@@ -43,7 +43,6 @@ def _describe(record: Record) -> dict[str, Any]:
     if record.is_outdated():
         state = state._replace(failure="write", message=f"Cannot write {record.path}. The disk may be full.")
     conditions = {"offline": bool(state.outage), "pending": state.is_command_due, "stale": age > _STALE_SECONDS}
-    conditions["written"] = not state.has_command
     notes = [describe_problem(state), *(describe_edits(*entry) for entry in state.edited_files.items())]
     return {
         "directory": state.directory,

@@ -63,7 +63,7 @@ class Host:
         self._capfd.readouterr()
         code = main(["sync", "status", "-format=json"])
         statuses = [project["status"] for project in json.loads(self._capfd.readouterr().out)["projects"]]
-        assert (code == 0) == (set(statuses) in ({"current"}, {"written"}))
+        assert (code == 0) == (set(statuses) == {"current"})
         return statuses
 
 

@@ -62,7 +62,14 @@ async def test_the_owner_sees_a_rotation_arrive(server, token):
     seen = rfc3339(int(server.clock.time()))
     await rotate(server)
     secrets = {APP: {"latest_version": 2, "status": "behind", "version": 1}}
-    project = {"edited": False, "failure": "", "name": "/srv/app", "secrets": secrets, "status": "behind"}
+    project = {
+        "edited": False,
+        "files_only": False,
+        "failure": "",
+        "name": "/srv/app",
+        "secrets": secrets,
+        "status": "behind",
+    }
     assert (await show(server))["hosts"] == [
         {"last_seen": seen, "name": "root@nas", "projects": [project], "status": "behind"}
     ]
@@ -81,10 +88,10 @@ async def test_a_running_command_is_a_problem_only_after_an_hour(server, token):
     assert "has not finished" in str(await problems(server))
 
 
-async def test_a_project_is_not_current_until_its_service_has_restarted(server, token):
+async def test_a_report_says_whether_a_service_still_needs_a_restart(server, token):
     await report(server, token, {APP: 1}, files_only=True, edited=True)
     (project,) = (await show(server))["hosts"][0]["projects"]
-    assert (project["status"], project["edited"]) == ("written", True)
+    assert (project["status"], project["edited"], project["files_only"]) == ("current", True, True)
     assert not await problems(server)
     await report(server, token, {APP: 1}, failure="restart")
     assert (await show(server))["status"] == "restart"

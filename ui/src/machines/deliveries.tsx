@@ -17,7 +17,7 @@ import { type Delivery, type Host, listMachines, machineHref, MACHINES_PATH, typ
 const BADGE_KINDS = { current: "good", pending: "soon", behind: "soon", restart: "soon", failing: "bad" } as const;
 
 export function StatusBadge({ status }: { status: Status }): JSX.Element {
-  if (status === "unknown" || status === "written") return <Badge>{status}</Badge>;
+  if (status === "unknown") return <Badge>{status}</Badge>;
   return <Badge kind={BADGE_KINDS[status]}>{status}</Badge>;
 }
 
@@ -39,11 +39,11 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
       <Table
         headers={["Project", "Status", "Secrets"]}
         emptyText="This host has no projects."
-        rows={host.projects.map(({ name, status, failure, edited, secrets }) => [
+        rows={host.projects.map(({ name, status, failure, edited, files_only, secrets }) => [
           verbatim(name),
           <>
             <StatusBadge status={status} /> {failure}
-            {status === "written" ? <div>The project has no command, so restart its service after a change.</div> : null}
+            {files_only ? <div>The project has no command, so restart its service after a change.</div> : null}
             {edited ? <div>A file keeps edits that were made on the host.</div> : null}
           </>,
           Object.entries(secrets).map(([path, delivery]) => (

@@ -16,7 +16,7 @@ export interface MachineName {
   mount: string;
 }
 
-export type Status = "current" | "written" | "unknown" | "pending" | "behind" | "restart" | "failing";
+export type Status = "current" | "unknown" | "pending" | "behind" | "restart" | "failing";
 
 export interface Delivery {
   status: Status;
@@ -28,7 +28,14 @@ export interface Delivery {
 export interface Host {
   name: string;
   last_seen: string | null;
-  projects: { name: string; status: Status; failure: string; edited?: boolean; secrets: Record<string, Delivery> }[];
+  projects: {
+    name: string;
+    status: Status;
+    failure: string;
+    edited?: boolean;
+    files_only?: boolean;
+    secrets: Record<string, Delivery>;
+  }[];
 }
 
 export interface Machine extends MachineName {
