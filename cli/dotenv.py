@@ -152,7 +152,8 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
                 parts.append(text[position : text.rfind("\n", 0, start) + 1])
                 position = line_end
             elif value != variables[name]:
-                line, rest = write({name: variables[name]})[:-1], text[end:line_end]
+                write_line = render if _keeps_one_line(text[start:end], value or "", variables[name]) else write
+                line, rest = write_line({name: variables[name]})[:-1], text[end:line_end]
                 if "#" in rest:  # Compose sees a comment only after a value and a space.
                     line += ("" if variables[name] else "''") + ("" if rest.lstrip(" ") != rest else " ")
                 parts.append(text[position:start] + line)
@@ -176,22 +177,32 @@ def contradicted_references(text: str, variables: Mapping[str, str]) -> dict[str
     return {each.name: each.value for each in references if each.value != variables.get(each.name)}
 
 
-def escaped_names(variables: Mapping[str, str]) -> list[str]:
-    """Return the names whose values `update` has to write with an escape that systemd and shells do not decode."""
-    return [name for name, value in variables.items() if _quote_portably(value) is None]
+def escaped_names(variables: Mapping[str, str], text: str = "") -> list[str]:
+    """Return the names whose values need, or have in ``text``, an escape that systemd and shells do not decode."""
+    return [
+        name
+        for name, value in variables.items()
+        if _quote_portably(value) is None or ("\n" in value and f"{name}={_quote(value)}" in text)
+    ]
 
 
 def compose_only_names(variables: Mapping[str, str]) -> list[str]:
     """Return those of the `escaped_names` that need an octal escape, which dotenv libraries do not decode either."""
-    return [
-        name
-        for name in escaped_names(variables)
-        if set(_UNSAFE_IN_DOUBLE_QUOTES.findall(variables[name])) - _ESCAPE_BY_CHARACTER.keys()
-    ]
+    return [name for name in escaped_names(variables) if _needs_octal_escape(variables[name])]
 
 
 def quoted_names(variables: Mapping[str, str]) -> list[str]:
     return [name for name, value in variables.items() if _quote(value) != value]
+
+
+def _keeps_one_line(assignment: str, old: str, new: str) -> bool:
+    """A file that escapes line breaks without need may have a reader that cannot join lines, such as make or Podman."""
+    is_chosen = "\n" in old and "\n" not in assignment and _quote_portably(old) is not None
+    return is_chosen and "\n" in new and not _needs_octal_escape(new)
+
+
+def _needs_octal_escape(value: str) -> bool:
+    return not _ESCAPE_BY_CHARACTER.keys() >= set(_UNSAFE_IN_DOUBLE_QUOTES.findall(value))
 
 
 def _normalized(text: str) -> str:
@@ -214,7 +225,9 @@ def _quote_portably(value: str) -> str | None:
         return None
     if "`" in value:  # In double quotes, a shell needs a backslash before it, which Compose would keep.
         return None if "'" in value or value.endswith("\\") else f"'{value}'"
-    return '"' + re.sub(r'["$\\]', r"\\\g<0>", value) + '"' if "'" in value or "\\" in value else f"'{value}'"
+    if any(character in value for character in "'\\\n"):  # PHP's dotenv rejects a line break in single quotes.
+        return '"' + re.sub(r'["$\\]', r"\\\g<0>", value) + '"'
+    return f"'{value}'"
 
 
 def _raw_assignments(text: str) -> list[_Assignment]:

@@ -7,6 +7,7 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from itertools import groupby, pairwise
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +16,7 @@ from .project import Project
 from .trust import require_trusted
 
 _SCRIPT_SUFFIXES = (".sh", ".py")
+_COMPOSE_PROGRAM = re.compile(r"((docker|podman)-)?compose")
 
 
 class ComposeInputs(NamedTuple):
@@ -50,21 +52,36 @@ def compose_inputs(directory: Path, words: Sequence[str], environment: Mapping[s
 
 
 def uses_compose(project: Project) -> bool:
-    return bool(project.compose) or any(word.endswith("compose") for word in _shell_words(project.command))
+    return bool(project.compose or _compose_calls(project.command))
 
 
 def require_trusted_commands(project: Project) -> None:
     """Check the Compose files, and the project's files that the commands name. Raises ProjectError or OSError."""
-    directory, words = project.directory, _shell_words(project.command)
+    directory, words = project.directory, _words_to_run(project.command)
     # A shell's command line also names logs and PID files, which a container's user may own.
     scripts = [word for word in words if word.endswith(_SCRIPT_SUFFIXES) or os.access(directory / word, os.X_OK)]
     paths = {directory / word for word in (*project.compose[:1], *project.command, *scripts)}
     paths = {path for path in paths if path.is_relative_to(directory)}
     paths -= {directory / file.path for file in project.files}
-    if uses_compose(project):
-        inputs = compose_inputs(directory, project.compose or words, os.environ)
+    for call in [project.compose] if project.compose else _compose_calls(project.command):
+        inputs = compose_inputs(directory, call, os.environ)
         paths.update(inputs.files, inputs.env_files, (directory / word for word in (".env", *project.compose[1:])))
     require_trusted(*filter(os.path.isfile, sorted(paths)))
+
+
+def _compose_calls(command: Sequence[str]) -> list[list[str]]:
+    """Return the words of each call, without other commands, such as ``rm -f``."""
+    calls = ([*words] for is_operator, words in groupby(_shell_words(command), _is_operator) if not is_operator)
+    return [call for call in calls if any(map(_COMPOSE_PROGRAM.fullmatch, map(os.path.basename, call)))]
+
+
+def _words_to_run(command: Sequence[str]) -> list[str]:
+    """Omit the files that receive output, which ``chmod -R 777`` makes look like scripts."""
+    return [word for before, word in pairwise(["", *_shell_words(command)]) if before not in (">", ">>", "&>", "&>>")]
+
+
+def _is_operator(word: str) -> bool:
+    return word in (";", "&", "&&", "|", "||")
 
 
 def _shell_words(command: Sequence[str]) -> list[str]:

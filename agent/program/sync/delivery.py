@@ -59,7 +59,7 @@ def deliver(
     )
     try:
         for change in writes:
-            Target(directory, change.file.path).stage(change.new)
+            Target(directory, change.file.path).stage(change.new, is_private=change.baseline.has_private_directory)
             # Without versions, a server that was restored from a backup cannot be told from a rotation.
             if change.old and (
                 change.objection or not all(secrets[path].version.number for path in change.file.secrets)
@@ -177,7 +177,7 @@ def _warn_about_quotes(directory: Path, change: Change) -> None:
     if file.raw or isinstance(before, bytes) or isinstance(after, bytes):
         return
     changed = dict(after.items() - before.items())
-    if escaped := dotenv.escaped_names(changed):
+    if escaped := dotenv.escaped_names(changed, change.new.data.decode(errors="replace")):
         terminal.warn(
             f"{directory / file.path} has escapes such as \\n in {format_names(escaped)}, which systemd, shells and "
             "Podman do not decode. If one of them reads it, deliver the value as a field."

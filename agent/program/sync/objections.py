@@ -21,10 +21,9 @@ from .target import Content, Target
 def place_objection(project: Project, state: State, file: File, old: Content | None) -> ProjectError | None:
     """Object if the secret would go to another disk or another user than before."""
     target, baseline = Target(project.directory, file.path), state.baselines.get(file.path)
-    if not old and file.path in state.files:
-        directory = (project.directory / file.path).parent
-        if not directory.exists() or (baseline and baseline.mount_point != target.mount_point()):
-            return ProjectError("write", f"The directory {directory} has vanished. Its disk may not be mounted.")
+    # A missing directory alone is no reason, because each boot empties a tmpfs such as /run.
+    if not old and baseline and not os.path.ismount(baseline.mount_point):
+        return ProjectError("write", f"{file.path} has vanished, and no disk is mounted at {baseline.mount_point}.")
     is_expected = not (old and baseline) or old.user in (0, os.geteuid(), file.user, baseline.owner)
     if old and not is_expected and not target.is_marked(old.user):
         advice = f'If that user may read the secret, set owner = "{old.user}" in {FILE_NAME}.'

@@ -44,6 +44,7 @@ class Baseline(NamedTuple):
     history: list[str]  # the latest `Delivered.values`
     owner: int
     mount_point: str
+    has_private_directory: bool = False  # which stays so if it has to be created again
 
 
 class Proof(NamedTuple):

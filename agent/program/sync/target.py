@@ -55,6 +55,12 @@ class Target:
     def mount_point(self) -> str:
         return str(next(filter(os.path.ismount, Path(os.path.realpath(self._path)).parents)))
 
+    def has_private_directory(self) -> bool | None:
+        """Return whether only its owner can enter the file's directory, or None if that is missing."""
+        with self._errors("read"), suppress(FileNotFoundError):
+            return not self._path.parent.stat().st_mode & 0o077
+        return None
+
     def mark(self, owner: int) -> None:
         """Mark the file, if possible, so that a ``chown`` can be told from a file that someone has put in its place."""
         with suppress(OSError), self._opened_file(owner) as handle:
@@ -66,17 +72,15 @@ class Target:
                 return os.getxattr(handle, _MARK_ATTRIBUTE) == os.fsencode(os.path.abspath(self._path))
         return False
 
-    def stage(self, content: Content) -> None:
-        """Write the new content durably, next to the file."""
+    def stage(self, content: Content, *, is_private: bool = False) -> None:
+        """Write the new content durably, next to the file. ``is_private`` applies if its directory is missing."""
         self.discard()
-        # Such a mode is meant for a container's user, who needs no access to the directory of a mounted file.
-        is_exposed = content.mode & stat.S_IROTH and (content.user, content.group) == (-1, -1)
         with self._errors("write"):
             for path in reversed(self._path.parents):
                 if not path.exists():
                     with _opened(path.parent) as directory:
                         os.mkdir(
-                            path.name, 0o700 if is_exposed and path == self._path.parent else 0o755, dir_fd=directory
+                            path.name, 0o700 if is_private and path == self._path.parent else 0o755, dir_fd=directory
                         )
                         sync(directory)
             with _opened(self._path.parent) as directory:

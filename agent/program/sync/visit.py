@@ -186,4 +186,5 @@ def _read_files(project: Project) -> list[Content | None]:
 
 
 def _fingerprint(project: Project, revisions: Sequence[int | None], contents: Sequence[Content | None]) -> str:
-    return digest([project.files, revisions, [each and (digest(each.data), *each[1:]) for each in contents]])
+    privacy = [Target(project.directory, file.path).has_private_directory() for file in project.files]
+    return digest([project.files, revisions, [each and (digest(each.data), *each[1:]) for each in contents], privacy])

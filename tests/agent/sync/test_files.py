@@ -56,8 +56,8 @@ def test_an_edit_that_the_previous_release_has_held_is_merged(host):
     host.sync()
     host.rotate("hunter2")
     host.sync()
-    assert (ENV.read_text(), host.statuses()) == ("PW=hunter2\nUSER_NAME=bob\n", ["written"])
-    assert " written " in host.caveau("machine", "show", "nas")
+    assert (ENV.read_text(), host.statuses()) == ("PW=hunter2\nUSER_NAME=bob\n", ["current"])
+    assert " current " in host.caveau("machine", "show", "nas")
 
 
 @pytest.mark.parametrize("mishap", ["echo MINE=1 >>.env", "rm .caveau-*"])
@@ -153,13 +153,15 @@ def test_systemd_a_shell_and_compose_read_each_delivered_value_exactly(host):
     assert json.loads(config)["services"]["a"]["environment"] == values
 
 
-def test_a_vanished_directory_is_reported_and_nothing_runs(host):
+@pytest.mark.parametrize("is_private", [False, True])
+def test_a_vanished_directory_returns_as_private_as_it_was(host, is_private):
     host.add_project()
+    if not is_private:
+        Path("keys").chmod(0o755)
+        host.sync()
     Path("keys").rename("away")
-    assert "has vanished" in host.sync(code=2)
-    assert not Path("keys").exists()
-    host.sync("-force", ".")
-    assert (files_with("hunter1"), runs()) == (3, 1)
+    host.sync()
+    assert (files_with("hunter1"), runs(), Path("keys").stat().st_mode) == (3, 1, Path("away").stat().st_mode)
 
 
 def test_nothing_is_written_to_an_empty_mount_point(host):
@@ -167,5 +169,5 @@ def test_nothing_is_written_to_an_empty_mount_point(host):
     Path("disk").mkdir()
     script = 'mount -t tmpfs tmpfs disk && "$0" -m caveau sync add -file=disk/env secret/nas/app'
     subprocess.run(["unshare", "--mount", "sh", "-c", script, sys.executable], check=True)
-    assert "may not be mounted" in host.sync(code=2)
+    assert "no disk is mounted" in host.sync(code=2)
     assert not os.listdir("disk")

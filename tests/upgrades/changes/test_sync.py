@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import json
 import os
+import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
 from caveau.tests.agent.sync import conftest
-from caveau.tests.support.released import V0_7
+from caveau.tests.support.released import V0_7, command
 from caveau.tests.support.tools import require_namespaces
 
 from .comparison import compared_with
@@ -24,13 +26,13 @@ def sync(release, host):
     return lambda *words, prefix=(): not subprocess.run([*prefix, *release.command, "sync", *words]).returncode
 
 
-@pytest.mark.parametrize(("command", "file"), [("./reload now", "reload"), ("true podman-compose up", "compose.yaml")])
-def test_others_may_write_a_commands_log_but_not_its_script(release, host, sync, command, file):
+@pytest.mark.parametrize(("script", "file"), [("./reload now", "reload"), ("true podman-compose up", "compose.yaml")])
+def test_others_may_write_a_commands_log_but_not_its_script(release, host, sync, script, file):
     for name, mode in ((file, 0o755), ("log", 0o666)):
         Path(name).touch()
         Path(name).chmod(mode)
     table = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"'
-    Path("caveau.toml").write_text(f'command = ["sh", "-c", "{command}; cat .env >log"]\n{table}')
+    Path("caveau.toml").write_text(f'command = ["sh", "-c", "{script}; cat .env >log"]\n{table}')
     assert sync("add")
     Path(file).chmod(0o757)
     host.rotate("hunter2")
@@ -120,15 +122,57 @@ def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(releas
         assert not copy.exists()
 
 
-def test_a_deleted_file_is_written_again_but_not_into_a_vanished_directory(release, sync):
-    assert sync("add", f"-file={KEY}", *FIELD)
-    KEY.unlink()
-    assert sync()
-    assert KEY.read_text() == "hunter1"
-    KEY.parent.rename("unmounted")
-    sync()
+def test_a_file_returns_to_an_emptied_tmpfs_but_not_to_an_empty_mount_point(release, sync):
+    require_namespaces()
+    Path("run").mkdir()
+    script = """
+        mount -t tmpfs tmpfs run && "$@" add -file=run/app/env secret/nas/app &&
+        umount run && mount -t tmpfs tmpfs run && "$@" && grep -q hunter1 run/app/env &&
+        umount run && { "$@"; true; }
+    """
+    assert sync(prefix=("unshare", "--mount", "sh", "-c", script, "sh"))
     with release.fixed():
-        assert not KEY.exists()
+        assert not Path("run/app").exists()
+
+
+def test_a_directory_that_a_release_has_created_returns_with_its_mode(sync):
+    subprocess.run([*command(V0_7), "sync", "add", f"-file={KEY}", "-mode=0644", *FIELD], check=True)
+    mode = KEY.parent.stat().st_mode
+    shutil.rmtree(KEY.parent)
+    assert sync()
+    assert (KEY.read_text(), KEY.parent.stat().st_mode) == ("hunter1", mode)
+
+
+def test_a_project_without_a_command_is_current(release, sync):
+    assert sync("add", "secret/nas/app")
+    (project,) = json.loads(subprocess.check_output([*release.command, "sync", "status", "-format=json"]))["projects"]
+    machine = json.loads(subprocess.check_output([*release.command, "read", "-format=json", "identity/machine/nas"]))
+    assert (project["status"], machine["data"]["status"]) == ("current", "current")
+
+
+def test_a_command_may_use_the_files_of_a_container(host, sync):
+    for name, mode in (("log", 0o777), ("pid", 0o666), ("compose.yaml", 0o644)):
+        Path(name).touch()
+        Path(name).chmod(mode)
+    table = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"'
+    Path("caveau.toml").write_text(f'command = ["sh", "-c", "rm -f pid; true docker compose up >>log"]\n{table}')
+    assert sync("add")
+    Path("compose.yaml").chmod(0o666)
+    Path("caveau.toml").write_text(f'command = ["true", "restart", "app-compose"]\n{table}')
+    host.rotate("hunter2")
+    assert sync()
+
+
+def test_a_line_break_keeps_its_escape_and_is_otherwise_readable_for_a_shell(release, host, sync, capfd):
+    host.rotate("a\nb")
+    subprocess.run([*command(V0_7), "sync", "add", "secret/nas/app"], check=True)
+    host.rotate("c\nd", KEY="e\nf")
+    assert sync()
+    assert r'PW="c\nd"' in Path(".env").read_text().splitlines()  # make and Podman need a single line
+    assert 'KEY="e' in Path(".env").read_text()  # PHP's dotenv needs double quotes
+    key, warnings = subprocess.check_output(["sh", "-c", '. ./.env; printf %s "$KEY"']), capfd.readouterr().err
+    with release.fixed():
+        assert (key, "in PW, which systemd" in warnings) == (b"e\nf", True)
 
 
 def test_a_backtick_is_delivered_unless_a_shell_would_read_another_value(release, host, sync):
