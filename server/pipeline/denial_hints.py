@@ -48,5 +48,5 @@ def key_shares_hint(route: Route) -> str:
     return (
         "This server requires a token for this operation, in addition to key shares. If no token is "
         f'available, add "{route.by_shares}" to enable_unauthenticated_access in the server '
-        "configuration and send the server SIGHUP. Verifying or canceling a lockdown always requires a token."
+        "configuration and send the server SIGHUP. Canceling a lockdown always requires a token."
     )

@@ -5,6 +5,7 @@ OpenBao's ``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` differ only in the
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 import logging
 import os
@@ -40,6 +41,7 @@ _KEEP_BOTH_WARNING = (
     "It is not known whether the new shares are valid. Keep the old ones too, until you have unsealed the server with"
     " either of them."
 )
+_WRONG_SHARES_MESSAGE = "rekey verification failed; incorrect key shares supplied"
 _NONCE_REQUIRED_SECONDS = 600.0
 """After this time, an operation can be cancelled without its nonce, so that an abandoned one does not block others."""
 
@@ -57,6 +59,7 @@ class _Operation:
     """The new key, from the creation of its shares until they are verified."""
     verify_nonce: str = ""
     activate: Callable[[bytes], Awaitable[list[str]]] | None = None
+    share_hashes: frozenset[bytes] = field(default=frozenset(), repr=False)
 
     @property
     def fingerprints(self) -> list[str] | None:
@@ -219,13 +222,16 @@ class Rekey:
             if not operation.secret:
                 raise InvalidRequest("no rekey in progress")
             check_nonce(nonce, operation.verify_nonce, "this verify operation")
+            # This may need no token, and a wrong share in the collector would restart the verification of a lockdown.
+            if self.is_lockdown and hashlib.sha256(share).digest() not in operation.share_hashes:
+                raise InvalidRequest(_WRONG_SHARES_MESSAGE)
             operation.collector.add_new(share, "verify")
             if operation.collector.progress < operation.config.threshold:
                 return _verify_status(operation)
             try:
                 combined = operation.collector.combine("failed to compute key for verification")
                 if not hmac.compare_digest(combined, operation.secret):
-                    raise InvalidRequest("rekey verification failed; incorrect key shares supplied")
+                    raise InvalidRequest(_WRONG_SHARES_MESSAGE)
             except InvalidRequest:
                 self._restart_verification(operation)
                 raise
@@ -286,7 +292,7 @@ class Rekey:
             "backup": operation.backup,
             "verification_required": operation.verify,
         }
-        operation.secret = secret
+        operation.secret, operation.share_hashes = secret, frozenset(hashlib.sha256(each).digest() for each in shares)
         try:
             if not operation.verify:
                 try:

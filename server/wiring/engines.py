@@ -41,13 +41,13 @@ class System(WiredEngine):
     path_fields = frozenset({"path"})
 
     def needs_token(self, route: Route) -> bool:
-        """For routes that key shares can authorize, this depends on the configuration. A pending lockdown always needs
-        a token, because anyone could otherwise cancel it, or restart its verification."""
+        """For routes that key shares can authorize, this depends on the configuration. Canceling a lockdown, or
+        restarting its verification, always needs a token."""
         if route.auth or not route.by_shares:
             return route.auth
         core = self._scope.core
         is_lockdown = route.by_shares == "rekey" and (core.rekey.is_lockdown or core.rekey_recovery.is_lockdown)
-        return core.config.needs_token(route.by_shares) or (is_lockdown and route.op != "read")
+        return core.config.needs_token(route.by_shares) or (is_lockdown and route.op == "delete")
 
 
 class NamespaceSystem(System):

@@ -231,9 +231,11 @@ async def test_a_pending_lockdown_cannot_be_disturbed_without_permission(server,
     started = await start(server)
     wrong_share = {"key": "ab" * 32, "nonce": started["verification_nonce"]}
     for token in ("", await server.token(["default"])):
-        for op, step, body in (("delete", "init", {}), ("delete", "verify", {}), ("update", "verify", wrong_share)):
+        for op, step, body in (("delete", "init", {}), ("delete", "verify", {})):
             with pytest.raises(PermissionDenied) as denial:
                 await server.call(op, f"sys/{target}/{step}", body, token)
             assert token or "lockdown always requires a token" in denial.value.messages[-1]
+        with pytest.raises(InvalidRequest, match="incorrect key shares"):
+            await server.call("update", f"sys/{target}/verify", wrong_share, token)
     await verify(server, started)
     assert await accepts(server, started["root_token"])

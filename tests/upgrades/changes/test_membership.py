@@ -93,6 +93,22 @@ def test_a_lockdown_needs_hashed_tokens_and_a_token_to_cancel_it(release, nodes,
             assert not reply.ok
 
 
+def test_holders_verify_a_lockdown_without_a_token_but_others_cannot_disturb_them(release, nodes):
+    def verify(key):
+        nonce = api.require("GET", "sys/rekey/verify", token="").body["nonce"]
+        return api.call("POST", "sys/rekey/verify", {"key": key, "nonce": nonce}, "")
+
+    api = nodes.first
+    new = api.write("sys/lockdown", {"keys": [nodes.key], "secret_shares": 2, "secret_threshold": 2}).data
+    assert verify(new["keys"][0]).ok
+    assert not verify("ab" * 33).ok
+    progress = api.require("GET", "sys/rekey/verify", token="").body["progress"]
+    assert [verify(key) for key in new["keys"][progress:]][-1].body["complete"]
+    assert api.accepts(new["root_token"])
+    with release.fixed():
+        assert progress == 1
+
+
 @pytest.mark.long
 def test_a_replaced_disk_is_rejected_but_a_restarted_one_is_not(release, nodes, tmp_path):
     def restart(api):
