@@ -7,10 +7,11 @@ import subprocess
 import pytest
 import yaml
 from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
+from caveau.tests.auth.test_kubernetes import OTHER_RSA
 from caveau.tests.auth.test_kubernetes_renewal import GET_ACCOUNTS, WEB
 from caveau.tests.helm.rendered import ROOT, environment
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
-from caveau.tests.support.released import V0_2, V0_6
+from caveau.tests.support.released import V0_2, V0_6, V0_7
 from caveau.tests.support.tools import require
 
 from .comparison import compared_with
@@ -51,6 +52,49 @@ def test_a_token_is_renewed_if_its_account_cannot_be_checked(release, api, clust
     api.write("auth/token/renew-self", {}, token)
     cluster.down = True
     api.write("auth/token/renew-self", {}, token)
+
+
+@compared_with(V0_7)
+def test_a_rejected_reviewer_is_a_problem_but_a_rejected_pod_is_not(release, api, cluster):
+    def problems_after_denial(token):
+        assert not api.call("POST", "auth/kubernetes/login", {"role": "web", "jwt": token}, "").ok
+        return [problem for problem in api.read("sys/problems")["problems"] if "reject" in problem["cause"]]
+
+    log_in(api, cluster)
+    assert not problems_after_denial(cluster.token("shop", "web", key=OTHER_RSA))
+    valid, cluster.key = cluster.token("shop", "web"), OTHER_RSA
+    problems = problems_after_denial(valid)
+    with release.fixed():
+        assert problems
+
+
+@compared_with(V0_7)
+def test_manifests_keep_their_names_unless_unique_ones_are_requested(release, api, cluster):
+    log_in(api, cluster)
+    api.write("secret/data/db", {"data": {"a": "1"}})
+    machine = api.write("identity/machine", {"name": "api", "service_account": "shop/api"}).data
+    api.write(f"sys/grants/entity/id/{machine['entity_id']}", {"grants": {"secret/db": "reader"}})
+    usual, unique = (
+        api.write("identity/machine/api/manifests", {"address": "https://caveau.example"} | fields).data["secrets"]
+        for fields in ({}, {"unique_names": True})
+    )
+    assert usual == {"secret/db": "db"}
+    with release.fixed():
+        assert unique == {"secret/db": "caveau.api.db"}
+
+
+@compared_with(V0_7)
+def test_only_a_repeated_installation_closes_key_share_operations(release, request):
+    def is_closed(values):
+        command = "helm", "template", "caveau", root / "helm/caveau", "--is-upgrade", f"--set={values}"
+        return b"enable_unauthenticated_access = []" in subprocess.check_output(command)
+
+    require("helm")
+    root = ROOT if release.is_current else request.getfixturevalue("releases")[release.name] / "caveau"
+    assert not is_closed("seal.generate=true")
+    result = is_closed("seal.generate=true,setup.enabled=true")  # Helm counts the attempt after a failed hook as this.
+    with release.fixed():
+        assert result
 
 
 @pytest.fixture

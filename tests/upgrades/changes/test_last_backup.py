@@ -108,3 +108,38 @@ def test_only_undoing_a_lockdown_needs_force(release, tmp_path):
         requests.post(url, snapshot, headers={"X-Vault-Token": new["root_token"]}, timeout=120)
         with release.fixed():
             assert not api.accepts(node.token)
+
+
+@compared_with(V0_7)
+def test_schedules_with_one_destination_prune_only_their_own_snapshots(release, tmp_path):
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        settings = {"storage_type": "local", "path_prefix": str(tmp_path / "snapshots"), "interval": "168h"}
+        api.write(CONFIG.replace("daily", "weekly"), settings)
+        until(lambda: api.read(STATUS.replace("daily", "weekly"))["last_snapshot_url"])
+        (weekly,) = stored(tmp_path)
+        next_second()
+        save_schedule(api, tmp_path)
+        assert {take_snapshot(api)} == stored(tmp_path) - {weekly}
+    with release.fixed():
+        assert weekly in stored(tmp_path)
+
+
+@compared_with(V0_7)
+def test_a_schedule_stores_an_extra_snapshot_only_for_new_keys(release, tmp_path):
+    def stored_after_a_pass(name):
+        """Schedules run in the order of their creation, so a new one's snapshot ends a pass over the others."""
+        next_second()
+        settings = {"storage_type": "local", "path_prefix": str(tmp_path / name), "interval": "24h"}
+        api.write(CONFIG.replace("daily", name), settings)
+        until(lambda: api.read(STATUS.replace("daily", name))["last_snapshot_url"])
+        return stored(tmp_path)
+
+    with Installation(release, tmp_path, STORAGE).running() as api:
+        first = save_schedule(api, tmp_path)["last_snapshot_url"]
+        api.write("cubbyhole/app", {"value": "new"})
+        assert stored_after_a_pass("second") == {first}
+        api.write("sys/rotate/root")
+        files = stored_after_a_pass("third")
+    assert first in files
+    with release.fixed():
+        assert len(files) == 2

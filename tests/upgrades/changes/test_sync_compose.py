@@ -56,3 +56,18 @@ def test_a_vpn_that_another_project_uses_is_recreated_only_with_a_command(releas
     else:
         with release.fixed():
             assert (code, len(networks)) == (2, 1)
+
+
+@pytest.mark.parametrize("is_from_shell", [False, True])
+def test_a_container_keeps_a_variable_from_its_owners_shell(release, host, is_from_shell):
+    owner.write_project({"db": owner.service(environment={"PW": "${PW}", "DATA": "${DATA:-default}"})})
+    owner.docker("compose", "up", "-d", **({"DATA": "chosen"} if is_from_shell else {}))
+    subprocess.run([*release.command, "sync", "add", "secret/nas/app"], check=True)
+    host.rotate("hunter2")
+    subprocess.run([*release.command, "sync"])
+    values = owner.inside("db", "echo $PW $DATA")
+    if is_from_shell:
+        with release.fixed():
+            assert values == "hunter1 chosen"
+    else:
+        assert values == "hunter2 default"
