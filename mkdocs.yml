@@ -138,4 +138,5 @@ nav:
       - audit-report.md
       - telemetry.md
       - limits.md
+      - theft.md
       - leaving.md
