@@ -202,7 +202,8 @@ def release(tmp_path_factory: pytest.TempPathFactory) -> Release:
         f'[storage]\ndriver = "vfs"\ngraphroot = "{storage}/graph"\nrunroot = "{storage}/run"'
     )
     environment = {"CONTAINERS_STORAGE_CONF": str(storage / "storage.conf"), "DOCKER_HOST": f"unix://{storage}/none"}
-    run = subprocess.run([sys.executable, source / "scripts" / "release.py"], env=os.environ | environment,
+    options = f"--tag=v{RELEASE}", "--github=Some-Owner/Caveau", "--image=localhost:1/Some-Owner/Caveau"
+    run = subprocess.run([sys.executable, source / "scripts" / "release.py", *options], env=os.environ | environment,
                          capture_output=True, text=True)  # fmt: skip
     assert run.returncode == 0, run.stderr
     version = f"{RELEASE}+g{head_commit(source)[:8]}"
@@ -252,6 +253,7 @@ def test_a_release_has_the_documentation_site(release):
     name = f"caveau-{release.version}-docs"
     with zipfile.ZipFile(release.files / f"{name}.zip") as archive:
         files = set(archive.namelist())
+        assert f"releases/download/v{RELEASE}/caveau.pyz" in archive.read(f"{name}/installation.html").decode()
     assert {f"{name}/index.html", f"{name}/search/search_index.js", f"{name}/reference/cli/kv.html"} <= files
 
 
@@ -267,6 +269,42 @@ def test_a_release_has_an_image_or_says_how_to_get_it(release, tmp_path):
         assert manifest["RepoTags"][0].endswith(f"caveau:{RELEASE}")
         assert config["Labels"]["org.opencontainers.image.version"] == release.version
         assert config["Healthcheck"]
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_the_package_and_the_notes_name_the_destinations(release):
+    with zipfile.ZipFile(release.files / f"caveau-{RELEASE}-py3-none-any.whl") as archive:
+        metadata = archive.read(f"caveau-{RELEASE}.dist-info/METADATA").decode()
+    assert "Project-URL: Documentation, https://some-owner.github.io/Caveau/\n" in metadata
+    assert f"docker pull localhost:1/some-owner/caveau:{RELEASE}\n" in (release.files / "release-notes.md").read_text()
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_the_client_of_a_release_needs_only_python(release):
+    command = [sys.executable, "-I", "-S", release.files / "caveau.pyz", "version"]
+    assert subprocess.check_output(command, text=True) == f"Caveau v{RELEASE}\n"
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_the_chart_of_a_release_uses_the_published_image(release):
+    manifests = subprocess.check_output(["helm", "template", release.files / f"caveau-{RELEASE}-chart.tgz"], text=True)
+    assert set(re.findall(r'image: "?([^"\s]+)', manifests)) == {f"localhost:1/some-owner/caveau:{RELEASE}"}
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("option", "message"),
+    [("--tag=v0.0.1", f"requires v{RELEASE}"), ("--archives=version.py", "is not an image of")],
+)
+def test_a_release_rejects_the_tag_or_image_of_another_version(release, option, message):
+    command = [sys.executable, "scripts/release.py", option]
+    run = subprocess.run(command, cwd=release.source, capture_output=True, text=True)
+    assert run.returncode == 1
+    assert message in run.stderr
 
 
 @pytest.mark.peer
@@ -310,7 +348,8 @@ def test_shop(caveau):
 @pytest.mark.parametrize(
     ("arguments", "message"),
     [
-        ([], "required: --index, --image"),
+        ([], "required: --index, --image or --github"),
+        (["--github=a/b", "--chart"], "--chart needs --image"),
         (["--index=", "--image=localhost:1/caveau"], "expected an HTTP or HTTPS URL"),
         (["--index=http://user:password@localhost:1/", "--image=localhost:1/caveau"], "without credentials"),
         (["--index=http://localhost:1/", "--image=team/caveau"], "expected HOST/NAME"),
