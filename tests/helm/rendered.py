@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import subprocess
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Any
 import caveau
 import yaml
 from caveau.server.config import ServerConfig, check, load
+from caveau.tests.support.kube_apiserver import _ADMIN_TOKEN
 
 ROOT = Path(caveau.__file__).parent
 CHART = ROOT / "helm" / "caveau"
@@ -31,6 +33,18 @@ def helm(*arguments: str, values: dict[str, Any]) -> str:
     if result.returncode:
         raise HelmError(result.stdout + result.stderr)
     return result.stdout
+
+
+def helm_environment(cluster: Any, home: Path) -> dict[str, str]:
+    """Return the environment variables with which Helm connects to a test cluster."""
+    (home / "ca.pem").write_text(cluster.ca)
+    return {
+        "HELM_KUBEAPISERVER": cluster.address,
+        "HELM_KUBETOKEN": _ADMIN_TOKEN,
+        "HELM_KUBECAFILE": f"{home}/ca.pem",
+        "HOME": str(home),
+        "PATH": os.environ["PATH"],
+    }
 
 
 @cache

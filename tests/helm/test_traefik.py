@@ -3,14 +3,23 @@
 from __future__ import annotations
 
 import pytest
-import yaml
+from caveau.tests.support.waiting import until
 
-from .rendered import helm, hook, render
+from .rendered import helm, helm_environment, hook, render
 
 pytestmark = pytest.mark.peer
 
 ANNOTATION = "traefik.ingress.kubernetes.io/service.serverstransport"
-CRD = "--api-versions=traefik.io/v1alpha1/ServersTransport"
+SCHEMA = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+DEFINITION = {
+    "metadata": {"name": "serverstransports.traefik.io"},
+    "spec": {
+        "group": "traefik.io",
+        "scope": "Namespaced",
+        "names": {"kind": "ServersTransport", "plural": "serverstransports"},
+        "versions": [{"name": "v1alpha1", "served": True, "storage": True, "schema": SCHEMA}],
+    },
+}
 INGRESS = {"enabled": True, "host": "caveau.example.net"}
 
 
@@ -23,17 +32,17 @@ def test_the_service_names_a_transport_that_verifies_the_certificate():
     assert transport["rootCAsSecrets"] == [hook(objects)["tls"]]
 
 
-@pytest.mark.parametrize(
-    ("flags", "values", "expected"),
-    [
-        ([CRD], {}, True),
-        ([], {}, False),
-        ([CRD], {"ingress": INGRESS | {"className": "nginx"}}, False),
-        ([CRD], {"ingress": INGRESS | {"traefik": False}}, False),
-        ([CRD], {"service": {"annotations": {ANNOTATION: "mine@file"}}}, False),
-        ([CRD], {"tls": {"secretName": "mine"}}, False),
-    ],
-)
-def test_only_a_cluster_that_needs_a_transport_gets_one(flags, values, expected):
-    objects = yaml.safe_load_all(helm("template", "caveau", *flags, values={"ingress": INGRESS} | values))
-    assert any(item["kind"] == "ServersTransport" for item in objects if item) == expected
+def test_only_a_cluster_that_needs_a_transport_gets_one(kubernetes, monkeypatch, tmp_path):
+    def has_transport(flag="--dry-run=server", **values):
+        return "kind: ServersTransport" in helm("template", "caveau", flag, values={"ingress": INGRESS} | values)
+
+    for name, value in helm_environment(kubernetes, tmp_path).items():
+        monkeypatch.setenv(name, value)
+    assert not has_transport()
+    kubernetes("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", DEFINITION)
+    until(has_transport)
+    assert not has_transport("--api-versions=traefik.io/v1alpha1/ServersTransport")  # Argo CD cannot see an Ingress.
+    assert not has_transport(ingress=INGRESS | {"className": "nginx"})
+    assert not has_transport(ingress=INGRESS | {"traefik": False})
+    assert not has_transport(service={"annotations": {ANNOTATION: "mine@file"}})
+    assert not has_transport(tls={"secretName": "mine"})

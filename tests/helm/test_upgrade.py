@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 
 import pytest
 import yaml
-from caveau.tests.support.kube_apiserver import _ADMIN_TOKEN, kube_apiserver
+from caveau.tests.support.kube_apiserver import kube_apiserver
 
-from .rendered import CHART, config
+from .rendered import CHART, config, helm_environment
 
 pytestmark = pytest.mark.long
 
@@ -27,14 +26,7 @@ def chart():
 
 @pytest.fixture
 def helm(cluster, chart, tmp_path):
-    (tmp_path / "ca.pem").write_text(cluster.ca)
-    environment = {
-        "HELM_KUBEAPISERVER": cluster.address,
-        "HELM_KUBETOKEN": _ADMIN_TOKEN,
-        "HELM_KUBECAFILE": f"{tmp_path}/ca.pem",
-        "HOME": str(tmp_path),
-        "PATH": os.environ["PATH"],
-    }
+    environment = helm_environment(cluster, tmp_path)
     return lambda *arguments: subprocess.check_output(
         ["helm", *arguments, chart, "--namespace=test"], env=environment, text=True, timeout=120
     )

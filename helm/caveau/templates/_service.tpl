@@ -67,7 +67,8 @@ The backend service of an ingress or route. Arguments: the root context, and whe
 
 {{/*
 Traefik's name for the chart's ServersTransport, if there is one. Without it, Traefik cannot verify the server, and returns
-500. An existing Ingress gets it only on request, because its owner may have configured Traefik in another way.
+500. An existing Ingress gets it only on request, because its owner may have configured Traefik in another way. Without
+access to the cluster, as under Argo CD, Helm cannot tell whether an Ingress exists, and even a list of Services is empty.
 */}}
 {{- define "caveau.transport" -}}
 {{- $namespace := include "caveau.namespace" . }}
@@ -79,7 +80,8 @@ Traefik's name for the chart's ServersTransport, if there is one. Without it, Tr
 {{- $own := toJson (list .Values.service .Values.server.service) | contains "service.serverstransport" }}
 {{- if and (.Capabilities.APIVersions.Has "traefik.io/v1alpha1/ServersTransport") (contains "traefik" $class) (not $own) }}
 {{- $kept := lookup "v1" "Service" $namespace $name | toJson | contains $reference }}
-{{- $wanted = or $kept (not (lookup "networking.k8s.io/v1" "Ingress" $namespace $name)) }}
+{{- $isNew := and (lookup "v1" "Service" $namespace "") (not (lookup "networking.k8s.io/v1" "Ingress" $namespace $name)) }}
+{{- $wanted = or $kept $isNew }}
 {{- end }}
 {{- end }}
 {{- if and $wanted (include "caveau.certificate" .) }}{{ $reference }}{{ end }}
