@@ -75,6 +75,12 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
         pytest.fail("\n\n".join(problems), pytrace=False)
 
 
+@pytest.mark.parametrize("page", [ROOT / "README.md", *PAGES], ids=lambda page: page.stem)
+def test_only_tested_commands_have_a_prompt(page):
+    untested = re.sub(r"^```console\n.*?^```$", "", page.read_text(), flags=re.S | re.M)
+    assert re.findall(r"^ *\$ .*", untested, re.M) == []
+
+
 def anchors(page: Path) -> set[str]:
     """Return the link anchors of a page's headings, without the ``#``."""
     text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.S | re.M)

@@ -48,7 +48,7 @@ def test_terms_from_vaults_documentation_find_the_right_page_among_the_first_thr
     lines = (HERE / "search_terms.txt").read_text().splitlines()
     expected = dict(line.split(": ") for line in lines if not line.startswith("#"))
     results = json.loads(subprocess.check_output(["node", HERE / "search.js", site, *expected]))
-    assert len(expected) == 40
+    assert len(expected) >= 40
     assert {term: results[term][:3] for term, page in expected.items() if page not in results[term][:3]} == {}
 
 

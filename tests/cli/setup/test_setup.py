@@ -18,6 +18,7 @@ from caveau.cli.setup.site import Site
 from caveau.framework.totp import Totp
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer
+from caveau.tests.docs.page import matches
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.tools import require_namespaces
 from caveau.tests.support.waiting import until
@@ -44,10 +45,20 @@ def machine(tmp_path_factory):
     """A machine on which a user has run the setup, logged in, and written a secret."""
     with Machine(tmp_path_factory.mktemp("machines") / "home") as booted:
         # as on hardened machines
-        booted.kept = parse_credentials(booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes"))
+        booted.setup_output = booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes")
+        booted.kept = parse_credentials(booted.setup_output)
         write = f"{LOG_IN} && caveau kv put -mount=secret wifi a=hunter2"
         booted.run("sh", "-lc", write, PASSWORD=booted.kept["Password"])
         yield booted
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_the_guide_shows_what_the_setup_prints(machine):
+    page = (Path(__file__).parents[3] / "docs/home.md").read_text()
+    shown = page.partition("```text\n")[2].partition("```")[0].splitlines()
+    assert shown
+    assert matches(shown, machine.setup_output.replace("192.0.2.5", "192.168.1.5")), machine.setup_output
 
 
 @pytest.mark.peer
