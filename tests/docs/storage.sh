@@ -27,7 +27,18 @@ END
 }
 
 new_server_has_the_secret() {
-    start /etc/caveau/caveau.hcl
+    cat >new.hcl <<'END'
+storage "raft" {
+  path    = "/var/lib/caveau/raft"
+  node_id = "node1"
+}
+listener "tcp" {
+  address         = "127.0.0.1:8200"
+  cluster_address = "127.0.0.1:8201"
+  tls_disable     = true
+}
+END
+    start new.hcl
     unseal
     until caveau read -field=password cubbyhole/first 2>/dev/null; do sleep 0.2; done
 }

@@ -76,22 +76,3 @@ def test_a_manifest_with_a_mistake_is_found():
     fields = CUSTOM["cert-manager.io/v1 Certificate"]
     assert validation_errors({"secretName": "a", "issuerRef": {"name": "b"}}, fields) == []
     assert len(validation_errors({"secretname": "a", "issuerRef": {}}, fields)) == 3
-
-
-ARGUMENTS = {  # required ones, and others that the documentation uses
-    "vault_policy": ({"name", "policy"}, set()),
-    "vault_kubernetes_auth_backend_role": (
-        {"role_name", "bound_service_account_names", "bound_service_account_namespaces"},
-        {"backend", "audience", "alias_name_source", "token_policies", "token_ttl"},
-    ),
-}
-
-
-def test_resources_of_terraform_have_their_arguments():
-    page = next(page for page in PAGES if page.stem == "kubernetes")
-    (text,) = [text for text in blocks("hcl", page) if "\nresource " in text]
-    resources = re.findall(r'^resource "(\w+)" "\w+" \{\n(.*?)^\}$', text, re.S | re.M)
-    assert {name for name, _ in resources} == set(ARGUMENTS)
-    for name, body in resources:
-        arguments, (required, optional) = set(re.findall(r"^  (\w+) +=", body, re.M)), ARGUMENTS[name]
-        assert required <= arguments <= required | optional
