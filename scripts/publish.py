@@ -15,6 +15,8 @@ import shutil
 import subprocess
 import sys
 import tarfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
@@ -75,25 +77,31 @@ def publish_image(archives: list[Path], image: str, number: str, builder: str) -
         raise ConflictError(f"{image}:{number}")
     if published == ids:
         return
-    manifest = f"localhost/caveau-{uuid4()}"
-    run(builder, "manifest", "create", manifest)
-    try:
+    with temporary_manifest(builder) as manifest:
         for archive in archives:
             run(builder, "manifest", "add", manifest, f"docker-archive:{archive}")
         run(builder, "manifest", "push", "--all", "--format=v2s2", manifest, f"docker://{image}:{number}")
-    finally:
-        subprocess.run([builder, "manifest", "rm", manifest], stdout=subprocess.DEVNULL)
 
 
 def published_image_ids(image: str, number: str, builder: str) -> set[str]:
-    missing = r"(?i)manifest unknown|name unknown|not found"
-    listing = look_up(builder, "manifest", "inspect", f"docker://{image}:{number}", missing=missing)
-    if listing is None:
-        return set()
-    entries = json.loads(listing).get("manifests")
-    if not entries:  # a single image, which this script has not pushed
-        raise ConflictError(f"{image}:{number}")
+    # "manifest inspect" could query the registry, but it prefers local images and may ignore REGISTRY_AUTH_FILE.
+    with temporary_manifest(builder) as manifest:
+        add = builder, "manifest", "add", "--all", manifest, f"docker://{image}:{number}"
+        if look_up(*add, missing=r"manifest unknown|name unknown|not found$") is None:
+            return set()
+        entries = json.loads(run(builder, "manifest", "inspect", manifest))["manifests"]
     return {run(builder, "pull", "--quiet", f"docker://{image}@{entry['digest']}") for entry in entries}
+
+
+@contextmanager
+def temporary_manifest(builder: str) -> Iterator[str]:
+    """Yield the name of an empty manifest list in the builder's storage."""
+    manifest = f"localhost/caveau-{uuid4()}"
+    run(builder, "manifest", "create", manifest)
+    try:
+        yield manifest
+    finally:
+        subprocess.run([builder, "manifest", "rm", manifest], stdout=subprocess.DEVNULL)
 
 
 def publish_chart(chart: Path, image: str, number: str) -> None:

@@ -86,8 +86,8 @@ jobs:
         env:
           TOKEN: ${{ github.token }}
         run: |
-          buildah login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
-          helm registry login "$REGISTRY" --username "$GITHUB_ACTOR" --password-stdin <<<"$TOKEN"
+          buildah login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$TOKEN"
+          helm registry login --username "$GITHUB_ACTOR" --password-stdin "$REGISTRY" <<<"$TOKEN"
       - run: scripts/publish --image "$IMAGE" --chart
 
   pypi:
