@@ -62,7 +62,7 @@ if sys.version_info < (3, 11, 5):
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for name in ("simulation.plugin", "support.openbao", "support.reports", "support.tools"):
+    for name in ("simulation.plugin", "support.durations", "support.openbao", "support.reports", "support.tools"):
         config.pluginmanager.import_plugin(f"caveau.tests.{name}")
     if os.environ.get("CAVEAU_COVERAGE"):
         config.pluginmanager.import_plugin("caveau.tests.support.branch_coverage")

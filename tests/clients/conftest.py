@@ -105,7 +105,8 @@ def install_node_project(project: Path, directory: Path) -> Path:
     require("node", "npm")
     shutil.copytree(project, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
     result = subprocess.run(
-        ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"],
+        # By default, npm waits five minutes before it repeats a stalled download.
+        ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund", "--fetch-timeout=45000"],
         cwd=directory, capture_output=True, text=True,
     )  # fmt: skip
     assert result.returncode == 0, result.stderr
