@@ -9,11 +9,15 @@ import platform
 import re
 import runpy
 import shutil
+import socket
+import ssl
 import subprocess
 import sys
 import tarfile
 import tomllib
+import urllib.request
 import zipfile
+from collections.abc import Iterator
 from importlib.metadata import entry_points, packages_distributions
 from pathlib import Path
 from types import SimpleNamespace
@@ -21,7 +25,9 @@ from typing import NamedTuple
 
 import caveau
 import pytest
-from caveau.tests.support.tools import require
+from caveau.tests.support.peers import free_port
+from caveau.tests.support.tools import require, require_namespaces
+from caveau.tests.support.waiting import until
 from caveau.version import RELEASE
 
 pytestmark = pytest.mark.heavy
@@ -368,6 +374,68 @@ def test_publishing_needs_explicit_destinations_and_an_image(tmp_path, arguments
     run = subprocess.run(command, capture_output=True, text=True)
     assert run.returncode
     assert message in run.stderr
+
+
+@pytest.fixture
+def registry(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[str]:
+    """The address of an empty container registry. Buildah trusts its certificate, and has its own storage."""
+    require_namespaces()
+    port = free_port()
+    address = f"127.0.0.1:{port}"
+    key, certificate, config, storage = (tmp_path / name for name in ("key", "certificate", "config", "storage"))
+    request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=registry"
+    names = "-addext", "subjectAltName=IP:127.0.0.1"
+    subprocess.run([*request.split(), *names, "-keyout", key, "-out", certificate], check=True)
+    http = {"addr": address, "tls": {"certificate": str(certificate), "key": str(key)}}
+    config.write_text(json.dumps({"version": "0.1", "storage": "inmemory", "http": http}))
+    storage.write_text(f'[storage]\ndriver = "vfs"\ngraphroot = "{tmp_path}/graph"\nrunroot = "{tmp_path}/run"')
+    monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
+    monkeypatch.setenv("CONTAINERS_STORAGE_CONF", str(storage))
+
+    def is_listening() -> bool:
+        with socket.socket() as client:
+            return not client.connect_ex(("127.0.0.1", port))
+
+    with subprocess.Popen(["docker-registry", "serve", config]) as server:
+        try:
+            until(is_listening)
+            yield address
+        finally:
+            server.kill()
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_publishing_again_adds_an_architecture_but_replaces_no_image(tmp_path, registry):
+    shutil.copytree(ROOT / "scripts", tmp_path / "scripts")
+    (tmp_path / "version.py").write_text("RELEASE = '1'\nversion = lambda: '1+g2'")
+    (files := tmp_path / "dist" / "caveau-1+g2").mkdir(parents=True)
+    for name in ("caveau-1-py3-none-any.whl", "caveau-1.tar.gz"):
+        (files / name).touch()
+
+    def build(architecture: str) -> None:  # Each build differs by its time.
+        (archive := files / f"caveau-1+g2-image-{architecture}.tar").unlink(missing_ok=True)
+        container = subprocess.check_output(["buildah", "from", "scratch"], text=True).strip()
+        subprocess.run(["buildah", "config", f"--arch={architecture}", container], check=True)
+        subprocess.run(["buildah", "commit", "--format=docker", container, f"docker-archive:{archive}"], check=True)
+
+    def publish() -> tuple[int, dict[str, str]]:
+        command = [sys.executable, tmp_path / "scripts" / "publish.py", f"--image={registry}/Owner/Caveau"]
+        status = subprocess.run(command).returncode
+        accept = {"Accept": "application/vnd.docker.distribution.manifest.list.v2+json"}
+        request = urllib.request.Request(f"https://{registry}/v2/owner/caveau/manifests/1", headers=accept)
+        with urllib.request.urlopen(request, context=ssl.create_default_context()) as response:
+            entries = json.load(response)["manifests"]
+        return status, {entry["platform"]["architecture"]: entry["digest"] for entry in entries}
+
+    build("amd64")
+    assert publish()[0] == 0
+    build("arm64")
+    status, digests = publish()
+    assert (status, digests.keys()) == (0, {"amd64", "arm64"})
+    assert publish() == (0, digests)
+    build("arm64")
+    assert publish() == (1, digests)
 
 
 def test_stale_build_files_are_not_included_in_the_wheel(tmp_path):

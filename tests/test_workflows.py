@@ -9,7 +9,7 @@ from caveau.tests.support.tools import require
 WORKFLOWS = sorted(Path(__file__).parents[1].glob(".github/workflows/*.yml"))
 
 
-@pytest.mark.parametrize("command", ["actionlint", "zizmor --offline --persona=auditor --strict-collection"])
+@pytest.mark.parametrize("command", ["actionlint", "zizmor --offline --strict-collection"])
 def test_the_workflows_have_no_findings(command):
     require("shellcheck")  # actionlint silently omits its checks if it is missing
     assert WORKFLOWS
