@@ -104,11 +104,11 @@ def build_state(path: Path, entries: Iterable[tuple[bytes, bytes]]) -> None:
                 file.record_size(path.stat().st_size)
 
 
-def remove_entry(path: Path, key: str) -> None:
-    """Remove an entry, if there is one, from a state that nobody has opened. Raises StoreError."""
+def change_entries(path: Path, changes: Batch) -> None:
+    """Write or delete entries in a state that nobody has opened. Raises StoreError."""
     try:
         with closing(sqlite3.connect(path, isolation_level=None)) as writer:
-            writer.execute("INSERT INTO entries VALUES (?, NULL)", (key,))
+            writer.executemany("INSERT INTO entries VALUES (?, ?)", changes.items())
     except sqlite3.Error as error:
         raise sqlite_store_error(path, error) from error
 

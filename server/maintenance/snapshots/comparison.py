@@ -6,15 +6,18 @@ import asyncio
 from contextlib import suppress
 from hmac import compare_digest
 
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
 from ....framework.errors import StoreError
 from ....framework.storage import Physical, ReadView
 from ....framework.toolkit.intact_reads import decrypt_intact
-from ....storage.barrier import Barrier
+from ....storage.barrier import ROOT as ROOT_KEY_ENTRY
+from ....storage.barrier import Barrier, encrypt_entries
 from ....storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ....storage.snapshots import Archive, State
 from ....storage.snapshots.archive import SUMS_KEY
 from ...access.leases.lease import LOCKDOWN_TIME_KEY
-from ...mounts.layout import ROOT, stored_namespaces
+from ...mounts.layout import CLUSTER_KEY, ROOT, stored_namespaces
 from ...mounts.mounts import stored_mounts
 from ...seal.unseal import SealCore
 from .records import CONFIG_PREFIX, Schedule
@@ -60,6 +63,22 @@ async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
     finally:
         await state.close()
     return undone
+
+
+async def encrypt_for(archive: Archive, seal: SealCore, key: str, plaintext: bytes) -> bytes | None:
+    """Return an entry that a verified snapshot's keyring decrypts, or None if the server has none of its keys."""
+    state = await asyncio.to_thread(State, archive.state, is_verified=True)
+    try:
+        barrier = await _own_barrier(state, seal)
+        # An entry that decrypts proves that both keyrings have its term. The first has the snapshot's active term. The
+        # second is from the initialization, so its term is shared even if the histories have diverged since.
+        for name in (ROOT_KEY_ENTRY, CLUSTER_KEY):
+            if (entry := await state.get(name)) and decrypt_intact(barrier.decrypt, name, entry) is not None:
+                cipher = AESGCM(barrier.keyring.terms[int.from_bytes(entry[:4])].key)
+                return encrypt_entries(cipher, entry[:5], {key: plaintext})[key]
+        return None
+    finally:
+        await state.close()
 
 
 async def _own_barrier(state: State, seal: SealCore) -> Barrier:

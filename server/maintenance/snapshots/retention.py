@@ -14,7 +14,7 @@ from dataclasses import field, replace
 from typing import NamedTuple
 
 from ....framework.clock import Clock
-from ....framework.errors import CaveauError, StoreError
+from ....framework.errors import CaveauError
 from ....framework.problems import AdvanceNotice
 from ....framework.records import record_class
 from ....framework.storage import ReadView
@@ -148,13 +148,11 @@ class Retention:
         for name, ledger in self.ledgers.items():
             self.update(name, replace(ledger, adopts_until=self._clock.time()))
 
-    async def claim(self, schedule: Schedule, destination: Target, file: str, cluster_id: str) -> None:
+    async def claim(self, schedule: Schedule, destination: Target, file: str) -> None:
         """Record a file that is about to be stored. Raises StoreError if it must not be stored there."""
         ledger = self._use_destination(schedule, destination)
         if isinstance(destination, LocalDirectory) and self.mount_point(schedule.name) and not destination.mount_point:
             await destination.check_same_disk(ledger.mount_point, ledger.files)
-        if await destination.cluster_id(self._clock, file) not in (None, "", cluster_id):
-            raise StoreError(f"{destination.url(file)} belongs to another server: give each its own file_prefix")
         await self.note_mount_point(schedule, destination)
         self.record(schedule, file)
 
@@ -183,9 +181,13 @@ class Retention:
         ledger = self.of(schedule.name)
         self.update(schedule.name, replace(ledger, files=tuple(name for name in ledger.files if name != file)))
 
-    async def delete(self, schedule: Schedule, destination: Target, file: str) -> None:
-        """Delete one of the schedule's files, unless another schedule has stored it too. Raises StoreError."""
-        if file not in self._files_of_others(schedule):
+    async def delete(self, schedule: Schedule, destination: Target, file: str, cluster_id: str) -> None:
+        """Delete one of the schedule's files, unless another schedule or server has stored it too. Raises StoreError.
+
+        The ledger lists another server's file if our upload of that name has failed, or was overwritten.
+        """
+        is_shared = file in self._files_of_others(schedule)
+        if not is_shared and await destination.cluster_id(self._clock, file) in (None, "", cluster_id):
             await destination.delete(self._clock, file)
         self.forget(schedule, file)
 
@@ -232,7 +234,9 @@ class Retention:
         self.update(schedule.name, ledger)
         return [*listed & own]
 
-    async def prune(self, schedule: Schedule, destination: Target, own: Collection[str], newest: str) -> None:
+    async def prune(
+        self, schedule: Schedule, destination: Target, own: Collection[str], newest: str, cluster_id: str
+    ) -> None:
         """Delete all but ``retain`` of the files in ``own``. ``newest`` is the one just taken. Raises StoreError.
 
         A snapshot with a later time than ``newest`` was taken while the clock was ahead, and counts as older than all
@@ -250,4 +254,4 @@ class Retention:
         cutoff = max(self._clock.time() - schedule.retain * schedule.interval, 0)
         for name in names[: names.index(regular[-schedule.retain])]:
             if name not in complete[-1:] and waiting.get(name, 0) <= cutoff:
-                await self.delete(schedule, destination, name)
+                await self.delete(schedule, destination, name, cluster_id)

@@ -8,7 +8,7 @@ import html
 import io
 import os
 import re
-from base64 import b64encode
+from base64 import b64decode, b64encode
 from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import field
@@ -26,6 +26,7 @@ from ....framework.errors import InvalidRequest, StoreError
 from ....framework.records import record_class
 from ....framework.wire import LINE
 from ....storage.snapshot_file import read_meta
+from .target import NameTaken
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
@@ -51,7 +52,15 @@ class _Missing(StoreError):
     """There is no such object or bucket, or the object is empty."""
 
 
-_ERROR_CLASSES = {404: _Missing, 416: _Missing, **dict.fromkeys((401, 403, 405, 501), _AccessDenied)}
+class _Conflict(StoreError):
+    """A conditional write has found an object, or another upload of it."""
+
+
+_ERROR_CLASSES: dict[int, type[StoreError]] = {
+    **dict.fromkeys((401, 403, 405, 501), _AccessDenied),
+    **dict.fromkeys((404, 416), _Missing),
+    **dict.fromkeys((409, 412), _Conflict),
+}
 
 
 @record_class(frozen=True, slots=True)
@@ -69,7 +78,7 @@ class Bucket:
     def url(self, name: str) -> str:
         return f"s3://{self.name}/{self.key_prefix}{name}"
 
-    async def put(self, clock: Clock, name: str, file: Path) -> None:
+    async def put(self, clock: Clock, name: str, file: Path, *, replace: bool) -> None:
         """Upload a file with checksums for S3 to verify, and then check the size of the object."""
         with await asyncio.to_thread(file.open, "rb") as content:
             digest, md5 = await asyncio.to_thread(_digests, content)
@@ -77,12 +86,38 @@ class Bucket:
                 "content-length": str(content.tell()), "content-type": "application/gzip", "content-md5": md5,
                 **self.encryption,
             }  # fmt: skip
-            async with self._request(clock, "PUT", name, headers=headers, digest=digest, body=content):
-                pass
+
+            async def upload(condition: Mapping[str, str]) -> None:
+                async with self._request(
+                    clock, "PUT", name, headers={**headers, **condition}, digest=digest, body=content
+                ):
+                    pass
+
+            if replace:
+                await upload({})
+            elif not await self._has_arrived(clock, name, md5):  # some services ignore the condition
+                try:
+                    await upload({"if-none-match": "*"})
+                except _Conflict:
+                    if not await self._has_arrived(clock, name, md5):  # a retry conflicts with the first attempt
+                        raise NameTaken(self.url(name)) from None
+                except StoreError:
+                    # Services that reject the condition do so with various statuses, or by closing the connection.
+                    if not await self._has_arrived(clock, name, md5):
+                        await upload({})
         with suppress(_AccessDenied):  # the credentials may permit only writes
             async with self._request(clock, "HEAD", name) as response:
                 if response.headers.get("Content-Length") != headers["content-length"]:
                     raise StoreError(f"{self.url(name)}: the size of the uploaded object does not match the snapshot")
+
+    async def _has_arrived(self, clock: Clock, name: str, md5: str) -> bool:
+        """Return whether the object is known to exist with this content. Raises NameTaken if it has another."""
+        with suppress(_AccessDenied, _Missing):
+            async with self._request(clock, "HEAD", name) as response:
+                if response.headers.get("ETag", "").strip('"') != b64decode(md5).hex():
+                    raise NameTaken(self.url(name))
+                return True
+        return False
 
     async def get(self, clock: Clock, name: str) -> AsyncGenerator[bytes, None]:
         """Download an object in chunks."""

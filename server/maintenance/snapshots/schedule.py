@@ -14,9 +14,11 @@ import asyncio
 import contextlib
 import hashlib
 import logging
-from collections.abc import Callable, Iterator, Mapping
+from collections import deque
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import inf
+from pathlib import Path
 from time import perf_counter
 from typing import TYPE_CHECKING
 
@@ -39,7 +41,7 @@ from .records import UNKNOWN_KEYS, Status
 from .records import Schedule as Schedule
 from .restore_report import RestoreReport
 from .retention import Carryover, FileLedger, Retention, read_ledger
-from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, NameTaken, Target, file_name, is_mounted
 
 if TYPE_CHECKING:
     from .own import OwnSnapshot
@@ -49,6 +51,7 @@ _log = logging.getLogger("caveau.server.snapshots.schedule")
 
 _ROLLBACK_PROBLEMS = ("storage_lost_writes", "storage_outdated")
 _MAX_RECORDED_FAILURES = 10
+_MAX_RECENT_URLS = 100
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
@@ -73,13 +76,14 @@ class Schedules:
         self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
         self._loaded_at = 0.0  # on the monotonic clock
         self.retention = Retention(self._clock, location_of(seal.physical), lambda: not self.own or self.own.is_single)
-        self.restore_report = RestoreReport()
+        self.restore_report = RestoreReport(location_of(seal.physical))
         self._carryover: Carryover | None = None
         self._unexamined: list[Schedule] = []
         seal.problems.derive("snapshots_kept", self.retention.problems, log=True)
         seal.problems.derive("restore", self.restore_report.problems, log=True)
         seal.problems.subscribe(self._on_problem)
         self._snapshot_bytes = 0  # of the last one
+        self._recent_urls: deque[str] = deque(maxlen=_MAX_RECENT_URLS)
         self._changed = asyncio.Event()
         self._round_finished = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -122,14 +126,13 @@ class Schedules:
         await self._save_status(name, status)
         return status
 
-    def prepare_restore(self, undone: Mapping[str, str]) -> Callable[[], None]:
-        """Return a function to call once the data is replaced, and before it is loaded. See ``undone_by``."""
+    def prepare_restore(self) -> Callable[[], None]:
+        """Return a function to call once the data is replaced, and before it is loaded."""
         keys = {name: status.keys for name, status in self.statuses.items()}
         carryover = Carryover(self._cluster_id, {**self.retention.ledgers}, keys, self._clock.time())
-        report = {**self.restore_report.undone, **undone}
 
         def on_replaced() -> None:
-            self._carryover, self.restore_report.pending = carryover, report
+            self._carryover = carryover
 
         return on_replaced
 
@@ -354,7 +357,7 @@ class Schedules:
             await self._store_snapshot(schedule, destination, name, started)
             replaced, status = status.latest, replace(status, latest=name, keys=keys)
             if replaced not in ("", name) and not self._health.has("lost_writes"):
-                await self.retention.delete(schedule, destination, replaced)
+                await self.retention.delete(schedule, destination, replaced, self._cluster_id)
         except Exception as error:
             _log.error("the latest snapshot of %r could not be replaced: %s", schedule.name, error,
                        exc_info=not isinstance(error, CaveauError))  # fmt: skip
@@ -370,11 +373,16 @@ class Schedules:
         """Call ``_save_to_target`` for a schedule, and remember which changes the snapshot has."""
         store, version = self._seal.physical, self._version  # a change during the snapshot may not be in it
         self.in_progress[schedule.name] = started, destination.url(name)
+        is_new = name not in self.retention.of(schedule.name).files
         try:
-            await self.retention.claim(schedule, destination, name, self._cluster_id)
+            await self.retention.claim(schedule, destination, name)
             await self._save_ledgers()
             with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
                 stored, incomplete = await self._save_despite_rekeys(destination, name)
+        except NameTaken:
+            if is_new:
+                self.retention.forget(schedule, name)
+            raise
         except Exception:
             # An upload can arrive although it has failed, but a long outage must not fill the ledger.
             status = self.statuses.get(schedule.name, Status())
@@ -432,9 +440,10 @@ class Schedules:
             if self._is_pruning_paused:
                 return ""
             if replaced_latest:
-                await self.retention.delete(schedule, destination, replaced_latest)
+                await self.retention.delete(schedule, destination, replaced_latest, self._cluster_id)
             if schedule.retain:
-                await self.retention.prune(schedule, destination, await self._survey(schedule, destination), newest)
+                own = await self._survey(schedule, destination)
+                await self.retention.prune(schedule, destination, own, newest, self._cluster_id)
         except Exception as error:
             _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
                          exc_info=not isinstance(error, CaveauError))  # fmt: skip
@@ -467,7 +476,7 @@ class Schedules:
             root_key = b"" if incomplete else self._seal.barrier.keyring.root_key
             archive = await verify_snapshot(path, directory, root_key=root_key, skip_keys=UNENCRYPTED_KEYS)
             if destination is not None:
-                await destination.put(self._clock, name, path)
+                await self._put(destination, name, path)
             if self.own is not None and not incomplete:
                 if destination is None:
                     await self.own.keep(path, archive, name)
@@ -477,6 +486,20 @@ class Schedules:
         if isinstance(store, RetainsLog) and isinstance(destination, LocalDirectory) and not incomplete:
             await store.retain_log_since(destination.path / name, meta["index"])
         return name, incomplete
+
+    async def _put(self, destination: Target, name: str, file: Path) -> None:
+        """Store a file. It replaces only one that this process has stored, as when it takes two in one second.
+
+        The cluster's ID would not do, because a restored copy of a server has the same ID and the same schedule.
+        """
+        url = destination.url(name)
+        is_repeated = url in self._recent_urls
+        self._recent_urls.append(url)  # beforehand, because a file can arrive despite an error or a cancellation
+        try:
+            await destination.put(self._clock, name, file, replace=is_repeated)
+        except NameTaken:
+            self._recent_urls.pop()
+            raise
 
     def _gauges(self) -> Iterator[Value]:
         """Yield two metrics for each schedule: the time of its last successful snapshot, and its number of consecutive

@@ -13,6 +13,8 @@ from hmac import compare_digest
 from pathlib import Path
 from typing import Any, TypeVar
 
+import orjson
+
 from .... import __version__
 from ....framework.clock import rfc3339
 from ....framework.errors import DamagedFile, InvalidRequest, PermissionDenied, Sealed, StoreError, UnsupportedPath
@@ -31,14 +33,15 @@ from ....storage.snapshot_file import DATABASE, incomplete_reason
 from ....storage.snapshots import Archive, Scratch, archive_chunks
 from ....storage.snapshots.archive import SUMS_KEY
 from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
-from ....storage.snapshots.state import open_reader, read_entries, remove_entry
+from ....storage.snapshots.state import change_entries, open_reader, read_entries
 from ....storage.snapshots.survey import Survey, survey
 from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .comparison import LOCKDOWN, undone_by
+from .comparison import LOCKDOWN, encrypt_for, undone_by
 from .local_directories import directory_id
+from .restore_report import REPORT_KEY, RestoreReport
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
@@ -78,7 +81,8 @@ class ServerSnapshots:
         resume: Callable[[], Awaitable[None]],
         on_data_replaced: Callable[[], None],
         on_restored: Callable[[Mapping[str, Any]], Awaitable[None]],
-        prepare_restore: Callable[[Mapping[str, str]], Callable[[], None]],
+        prepare_restore: Callable[[], Callable[[], None]],
+        report: RestoreReport,
     ) -> None:
         """A restore replaces the data between the calls of ``suspend`` and ``resume``.
 
@@ -86,7 +90,7 @@ class ServerSnapshots:
         """
         self._seal, self._is_sealed, self._is_leader = seal, is_sealed, is_leader
         self._suspend, self._resume = suspend, resume
-        self._prepare_restore = prepare_restore
+        self._prepare_restore, self._report = prepare_restore, report
         self._on_data_replaced, self._on_restored = on_data_replaced, on_restored
 
     @property
@@ -221,7 +225,7 @@ class ServerSnapshots:
             await asyncio.to_thread(remove_gradually, archive)
             if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
                 await asyncio.to_thread(_check_space_for_restore, unpacked.state)
-            await self._restore(str(unpacked.state), authorize, undone)
+            await self._restore(unpacked, authorize, {**self._report.undone, **undone})
             seal.barrier.health.clear_damage()
             await self._on_restored(unpacked.meta)
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
@@ -250,11 +254,13 @@ class ServerSnapshots:
         if damaged := await _run_to_end(find_damage):
             raise InvalidRequest(f"the snapshot has damaged entries ({len(damaged)}): {_INCOMPLETE_ADVICE}")
 
-    async def _restore(self, path: str, authorize: Authorize | None, undone: Mapping[str, str]) -> None:
-        """Switch the store to the verified state file at ``path``. See ``restore`` for ``authorize``."""
-        seal = self._seal
+    async def _restore(self, archive: Archive, authorize: Authorize | None, report: Mapping[str, str]) -> None:
+        """Switch the store to the state of a verified snapshot. See ``restore`` for ``authorize``."""
+        seal, path = self._seal, str(archive.state)
+        # The report is part of the new data, because the switch may seal the server, and any node may be active next.
+        entry = await encrypt_for(archive, seal, REPORT_KEY, orjson.dumps(report)) if report else None
         # Namespaces may have been created after the snapshot. Their clients must not be routed to the root namespace.
-        await asyncio.to_thread(remove_entry, Path(path), NO_NAMESPACES)
+        await asyncio.to_thread(change_entries, archive.state, {NO_NAMESPACES: None, REPORT_KEY: entry})
         if authorize is None:
             async with seal.lock:
                 if await seal.initialized():
@@ -263,7 +269,7 @@ class ServerSnapshots:
                     )
                 if seal.hooks.on_initialize is not None:
                     await seal.hooks.on_initialize()
-                on_replaced = self._prepare_restore(undone)
+                on_replaced = self._prepare_restore()
                 async with self.store.restoring(path) as switch:
                     await switch()
                 on_replaced()
@@ -272,19 +278,20 @@ class ServerSnapshots:
             if self._is_sealed():
                 raise Sealed
             await authorize()
-            await self._switch_data(switch, undone)
+            await self._switch_data(switch, {} if entry else report)
 
-    async def _switch_data(self, switch: Callable[[], Awaitable[int]], undone: Mapping[str, str]) -> None:
+    async def _switch_data(self, switch: Callable[[], Awaitable[int]], unstored_report: Mapping[str, str]) -> None:
         """Suspend the server, switch the data and resume. Seal the server if its keys do not match the new data."""
         seal = self._seal
         node_entries = await self._read_node_entries()
-        on_replaced = self._prepare_restore(undone)
+        on_replaced = self._prepare_restore()
         await self._suspend()
         try:
             await switch()
             self._on_data_replaced()
             on_replaced()
             seal.root_key.expire_health_check()  # an earlier key of the seal may have wrapped the snapshot's root key
+            await self._report.hold(unstored_report)
         finally:
             try:
                 await seal.barrier.reload()

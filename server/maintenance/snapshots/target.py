@@ -28,6 +28,13 @@ _TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
 INCOMPLETE_SUFFIX, LATEST_SUFFIX = ".incomplete.snap", ".latest.snap"
 
 
+class NameTaken(StoreError):
+    """The destination already has a file with the name of a new snapshot."""
+
+    def __init__(self, url: str) -> None:
+        super().__init__(f"{url} belongs to another server: give each its own file_prefix")
+
+
 def target_from_options(options: Mapping[str, Any]) -> Target:
     """Create the target from the fields of a schedule. Raises InvalidRequest."""
     if options["storage_type"] == "aws-s3":
@@ -90,16 +97,16 @@ class LocalDirectory:
     def url(self, name: str) -> str:
         return str(self.path / name)
 
-    async def put(self, clock: Clock, name: str, file: Path) -> None:
+    async def put(self, clock: Clock, name: str, file: Path, *, replace: bool) -> None:
         """Copy the snapshot ``file`` into the directory as ``name``, in a worker thread. Raises StoreError on
         failure.
         """
         try:
-            await asyncio.to_thread(self._put, name, file)
+            await asyncio.to_thread(self._put, name, file, replace)
         except OSError as error:
             raise StoreError(f"{self.url(name)}: {describe_os_error(error)}") from error
 
-    def _put(self, name: str, file: Path) -> None:
+    def _put(self, name: str, file: Path, replace: bool) -> None:
         """Copy ``file`` into the directory atomically and durably. Raises StoreError if it would exceed the size
         limit.
         """
@@ -120,9 +127,17 @@ class LocalDirectory:
                     f"({self.max_bytes} bytes)"
                 )
         partial = self.path / f".{name}.part"
-        partial.unlink(missing_ok=True)
+        if replace:
+            partial.unlink(missing_ok=True)
         try:
-            with file.open("rb") as source, IncrementalSyncFile(create_private_file(partial)) as copy:
+            # Only one server can create this file, so it is also a lock on the name. FAT has no hard links for that.
+            descriptor = create_private_file(partial)
+        except FileExistsError:
+            raise NameTaken(self.url(name)) from None
+        try:
+            with IncrementalSyncFile(descriptor) as copy, file.open("rb") as source:
+                if not replace and os.path.lexists(self.path / name):
+                    raise NameTaken(self.url(name))
                 copy.expect(size)
                 shutil.copyfileobj(source, copy, 1 << 20)
                 copy.sync()
@@ -195,5 +210,5 @@ class LocalDirectory:
 
 Target: TypeAlias = "LocalDirectory | Bucket"
 """A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
-All raise StoreError.
+All raise StoreError. Without ``replace``, ``put`` raises NameTaken if the name exists.
 """

@@ -6,7 +6,7 @@ import hashlib
 import hmac
 import re
 from base64 import b64encode
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from urllib.parse import parse_qsl, quote, unquote
 
@@ -26,6 +26,9 @@ class Bucket:
         self.readable = True  # Whether the credentials have s3:GetObject.
         self.locked = False  # Whether Object Lock is enabled.
         self.busy = 0  # The number of upcoming requests to throttle.
+        self.conditions: str | int = "supported"  # If-None-Match can also be "ignored", or rejected with a status.
+        self.before_upload: Callable[[], object] = lambda: None
+        self.lost_responses = 0  # The number of upcoming uploads that succeed, but return 502.
 
     async def handle(self, request: web.Request) -> web.Response:
         body = await request.read()
@@ -49,11 +52,23 @@ class Bucket:
                 return _error(400, "BadDigest", "The Content-MD5 you specified did not match what we received.")
             if self.full:
                 return _error(507, "XMinioStorageFull", "Storage backend has reached its minimum free drive threshold")
+            self.before_upload()
+            if request.headers.get("If-None-Match") == "*":
+                if isinstance(self.conditions, int):
+                    return _error(self.conditions, "NotImplemented", "A header is not supported.")
+                if self.conditions == "supported" and key in self.objects:
+                    return _error(412, "PreconditionFailed", "The object exists.")
             self.objects[key] = body
             self.headers = {name.lower(): value for name, value in request.headers.items()}
+            if self.lost_responses:
+                self.lost_responses -= 1
+                return web.Response(status=502)
             return web.Response()
         if request.method == "HEAD":
-            return web.Response(headers={"Content-Length": str(len(self.objects[key]))})
+            if key not in self.objects:
+                return web.Response(status=404)
+            etag = f'"{hashlib.md5(self.objects[key]).hexdigest()}"'
+            return web.Response(headers={"Content-Length": str(len(self.objects[key])), "ETag": etag})
         if request.method == "DELETE":
             self.objects.pop(key, None)
             return web.Response(status=204)

@@ -26,8 +26,10 @@ async def on_disk(kind: str, path: Path, *, start: bool = True, **config: Any) -
     if kind == "inmem":
         store: Any = InmemStore()
     elif kind == "raft":
+        is_new = not await asyncio.to_thread(lambda: any(path.glob("state-*")))
         engine = Driver("a", path)
-        await engine.bootstrap("127.0.0.1:8201")
+        if is_new:
+            await engine.bootstrap("127.0.0.1:8201")
         store = RaftStore(engine)
     else:
         store = SqliteStore(path)

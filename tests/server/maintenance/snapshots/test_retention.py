@@ -142,3 +142,35 @@ async def test_outdated_data_reports_the_newer_snapshots_in_a_bucket_when_it_sta
         await server.store.commit(outdated)
         await server.unseal()
         await appears(server.core, "snapshots_kept", "changes that this server lacks")
+
+
+@pytest.mark.parametrize(("kind", "origin"), [("sqlite", "newer"), ("raft", "newer"), ("sqlite", "another cluster")])
+async def test_the_report_of_a_restore_that_seals_the_server_survives_a_restart(kind, origin, tmp_path):
+    async with on_disk(kind, tmp_path / "data") as server, on_disk("sqlite", tmp_path / "other") as other:
+        source = other if origin == "another cluster" else server
+        await source.call("update", "sys/auth/private-path", {"type": "approle"})
+        await source.call("update", "auth/private-path/role/nas", {"token_policies": "default"})
+        if origin == "newer":  # The snapshot has keys that the server lacks.
+            first = await save(server)
+            await server.call("update", "sys/rotate")
+            await server.call("update", "sys/rotate/root")
+        snapshot, keys, root = await save(source), source.keys, source.root
+        if origin == "newer":
+            await restore(server, first, force=True)
+            await problems_after_a_restart(server)  # It forgets the key with which it was handed the new root key.
+        await source.call("delete", "auth/private-path/role/nas")
+        await configure(server, **local(tmp_path / "out"))
+        await restore(server, snapshot, force=True)
+        assert server.core.seal.sealed
+    stored = await asyncio.to_thread(lambda: [file.read_bytes() for file in tmp_path.glob("data/*") if file.is_file()])
+    assert b"private-path" not in b"".join(stored)
+
+    async with on_disk(kind, tmp_path / "data", start=False) as server:
+        server.keys, server.root = keys, root
+        await server.unseal()
+        await appears(server.core, "restore", "The snapshot schedule daily is gone")
+        if origin != "another cluster":
+            await appears(server.core, "restore", "nas (auth/private-path/)")
+        await server.core.storage_monitor.verify()
+        await server.call("delete", "sys/storage/restore-report")
+        assert not await problems_after_a_restart(server)

@@ -1,0 +1,82 @@
+"""Two servers that give their snapshots the same name, because they take them in the same second."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+from caveau.tests.server.interleaving import run_after
+
+from .bucket import serving_bucket
+from .snapshotting import on_disk
+from .test_schedule import configure, in_bucket, local, status, take_due_snapshots
+
+pytestmark = pytest.mark.heavy
+
+NAME = "vault-snapshot-20250615T150640Z.snap"
+
+
+@asynccontextmanager
+async def scheduled(directory, settings):
+    """Yield a server whose first snapshot is due."""
+    async with on_disk("sqlite", directory) as server:
+        await take_due_snapshots(server)
+        await configure(server, **settings)
+        yield server
+
+
+async def error_after(server, seconds):
+    server.clock.advance(seconds)
+    await take_due_snapshots(server)
+    return (await status(server))["last_snapshot_error"]
+
+
+async def test_a_file_that_appears_during_a_snapshot_is_neither_replaced_nor_pruned(tmp_path, monkeypatch):
+    settings, file = local(tmp_path / "out"), tmp_path / "out" / NAME
+    async with scheduled(tmp_path / "a", settings) as slow, scheduled(tmp_path / "b", settings) as fast:
+        stored = []
+
+        async def overtake():
+            await take_due_snapshots(fast)
+            stored.append(await asyncio.to_thread(file.read_bytes))
+
+        run_after(monkeypatch, slow.core.snapshots, "save", overtake)
+        assert "belongs to another server" in await error_after(slow, 0)
+        assert not await error_after(slow, 600)
+        assert [await asyncio.to_thread(file.read_bytes)] == stored
+
+
+async def test_a_file_that_another_server_is_still_writing_is_left_alone(tmp_path):
+    partial = tmp_path / f".{NAME}.part"
+    await asyncio.to_thread(partial.write_text, "half")
+    async with scheduled(tmp_path / "a", local(tmp_path)) as server:
+        assert "belongs to another server" in await error_after(server, 0)
+    assert await asyncio.to_thread(partial.read_text) == "half"
+
+
+@pytest.mark.parametrize("is_readable", [True, False])
+async def test_an_object_that_appears_during_an_upload_is_neither_replaced_nor_pruned(tmp_path, is_readable):
+    async with serving_bucket() as bucket, scheduled(tmp_path, in_bucket(bucket, path_prefix="", retain=1)) as server:
+        bucket.readable, bucket.before_upload = is_readable, lambda: bucket.objects.setdefault(NAME, b"theirs")
+        assert "belongs to another server" in await error_after(server, 0)
+        assert not await error_after(server, 600)
+        assert (bucket.objects[NAME], len(bucket.objects)) == (b"theirs", 2)
+
+
+@pytest.mark.parametrize("conditions", ["ignored", 400, 501])
+async def test_a_service_without_conditional_writes_still_works(tmp_path, conditions):
+    async with serving_bucket() as bucket:
+        bucket.conditions, settings = conditions, in_bucket(bucket, path_prefix="", retain=1)
+        async with scheduled(tmp_path / "a", settings) as first, scheduled(tmp_path / "b", settings) as second:
+            assert not await error_after(first, 0)
+            assert "belongs to another server" in await error_after(second, 0)
+            assert not await error_after(second, 600)
+            # Such a service cannot stop an upload that has already begun, but its result is not ours to delete.
+            bucket.objects[NAME] = bucket.objects[max(bucket.objects)]
+            assert not await error_after(first, 86400)
+            assert NAME in bucket.objects
+
+
+async def test_an_upload_whose_response_is_lost_does_not_conflict_with_itself(tmp_path):
+    async with serving_bucket() as bucket, scheduled(tmp_path, in_bucket(bucket)) as server:
+        bucket.lost_responses = 1
+        assert not await error_after(server, 0)
