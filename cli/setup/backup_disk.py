@@ -61,11 +61,11 @@ class BackupDisk(NamedTuple):
             f"the disk are kept.\n{mounting}"
         )
 
-    def prepare(self) -> None:
+    def prepare(self, site: Site, cluster_id: str) -> None:
         """Create a directory in which the server can write. It must be stopped. Raises CommandError and OSError."""
         self._check_directory()
         if self.mount:
-            self.mount.give_to_service(self.directory)
+            self.mount.give_to_service(site, self.directory, cluster_id)
         else:
             self.directory.mkdir(mode=0o700, exist_ok=True)
 

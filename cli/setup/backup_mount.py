@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import io
 import json
 import os
 import pwd
 import re
+import stat
 from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -13,9 +15,10 @@ from typing import NamedTuple
 from ...framework.host.files import sync_path, write_private
 from ...framework.host.paths import exists, is_file, list_directory
 from ..errors import CommandError
+from . import own_files
 from .installation import is_hidden, is_sandboxed
 from .service import run_tool
-from .site import SERVICE_USER
+from .site import SERVICE_USER, Site
 
 MOUNT_IT_YOURSELF = "Make sure that the disk is mounted after each boot, for example in /etc/fstab."
 _UNITS = Path("/etc/systemd/system")
@@ -39,6 +42,7 @@ LazyUnmount=yes
 [Install]
 WantedBy={device_unit}
 """
+_META_BYTES = 16 << 10  # the start of a snapshot, which has its metadata
 _TYPES_WITHOUT_OWNERS = ("vfat", "exfat")
 
 
@@ -70,7 +74,7 @@ class Mount(NamedTuple):
         private = " Only root and the server will have access to it." if self.type in _TYPES_WITHOUT_OWNERS else ""
         return f"The disk will be mounted at {self.path} whenever it is plugged in.{private}"
 
-    def give_to_service(self, directory: Path) -> None:
+    def give_to_service(self, site: Site, directory: Path, cluster_id: str) -> None:
         """Install the units, and create ``directory`` for the stopped service. Raises CommandError and OSError."""
         user, unit = pwd.getpwnam(SERVICE_USER), _unit_name(self.path, "mount")
         has_owners = self.type not in _TYPES_WITHOUT_OWNERS
@@ -78,29 +82,27 @@ class Mount(NamedTuple):
         if self.device and not has_owners and self.path.stat().st_uid != user.pw_uid:
             run_tool("umount", str(self.path))  # "remount" ignores these options
             run_tool("mount", "-o", options, self.device, str(self.path))
-        self._create_directory(directory, user)
+        self._create_directory(directory, user, cluster_id)
 
-        remove_units()  # of an earlier disk
+        remove_units(site)  # of an earlier disk
         if self.device:
             device_unit = _unit_name(self.device, "device")
             text = _MOUNT_TEXT.format(device=self.device, device_unit=device_unit, path=self.path, options=options)
-            write_private(_UNITS / unit, (_MARKER + text).encode(), 0o644)
+            own_files.write(site, _UNITS / unit, (_MARKER + text).encode())
             run_tool("systemctl", "enable", "--quiet", "--no-reload", unit)
         _DROP_IN.parent.mkdir(exist_ok=True)
-        write_private(_DROP_IN, (_MARKER + _DROP_IN_TEXT.format(path=self.path)).encode(), 0o644)
+        own_files.write(site, _DROP_IN, (_MARKER + _DROP_IN_TEXT.format(path=self.path)).encode())
         manual = _DROP_IN.with_name("backup.conf")  # from the guide of 0.5.0; it keeps the disk from being ejected
         if is_file(manual) and manual.read_text() == f"[Service]\nReadWritePaths=-{directory}\n":
             manual.unlink()
         run_tool("systemctl", "daemon-reload")
 
-    def _create_directory(self, directory: Path, user: pwd.struct_passwd) -> None:
+    def _create_directory(self, directory: Path, user: pwd.struct_passwd, cluster_id: str) -> None:
         directory.mkdir(mode=0o700, exist_ok=True)
         descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
-            # Snapshots from another machine may have another user ID.
-            for name in (".", *(name for name in os.listdir(descriptor) if name.endswith(".snap"))):
-                with suppress(PermissionError):  # FAT and some network file systems
-                    os.chown(name, user.pw_uid, user.pw_gid, dir_fd=descriptor, follow_symlinks=False)
+            with suppress(PermissionError):  # FAT and some network file systems
+                _take_over(descriptor, user, cluster_id)
         finally:
             os.close(descriptor)
         with suppress(OSError):  # not every file system can sync a directory
@@ -119,6 +121,33 @@ class Mount(NamedTuple):
             ) from None
 
 
+def _take_over(directory: int, user: pwd.struct_passwd, cluster_id: str) -> None:
+    """Give the service its cluster's snapshots, which may have the user ID of an earlier machine, and their directory.
+
+    A directory with other snapshots keeps its owner, who may still use it, and is shared through its group.
+    """
+    names = [name for name in os.listdir(directory) if name.endswith(".snap")]
+    own = [name for name in names if _read_cluster_id(directory, name) == cluster_id]
+    status = os.fstat(directory)
+    if own == names:
+        os.fchown(directory, user.pw_uid, user.pw_gid)
+    elif status.st_uid != user.pw_uid and not status.st_mode & stat.S_IWGRP:  # or a third server may need the group
+        os.fchown(directory, -1, user.pw_gid)
+        os.fchmod(directory, stat.S_IMODE(status.st_mode) | stat.S_IRWXG)
+    for name in own:
+        os.chown(name, user.pw_uid, user.pw_gid, dir_fd=directory, follow_symlinks=False)
+
+
+def _read_cluster_id(directory: int, name: str) -> object:
+    from ...storage.snapshot_file import read_meta
+
+    with suppress(OSError):
+        if stat.S_ISREG(os.stat(name, dir_fd=directory, follow_symlinks=False).st_mode):
+            with os.fdopen(os.open(name, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK, dir_fd=directory), "rb") as file:
+                return read_meta(io.BytesIO(file.read(_META_BYTES))).get("cluster_id")
+    return None
+
+
 def upgrade_units() -> None:
     """Remove the wait for the disk that release 0.6.0 has added to the service. Raises CommandError and OSError."""
     if _is_generated(_DROP_IN):
@@ -128,12 +157,12 @@ def upgrade_units() -> None:
             run_tool("systemctl", "daemon-reload")
 
 
-def remove_units() -> None:
+def remove_units(site: Site) -> None:
     """Delete the units, but leave the disk mounted. The caller reloads systemd. Raises CommandError and OSError."""
     for unit in filter(_is_generated, list_directory(_UNITS, "*.mount")):
         run_tool("systemctl", "disable", "--quiet", "--no-reload", unit.name)
-        unit.unlink()
-    _DROP_IN.unlink(missing_ok=True)
+        own_files.remove(site, unit)
+    own_files.remove(site, _DROP_IN)
 
 
 def _is_configured_by_owner(path: Path) -> bool:

@@ -6,10 +6,9 @@ import json
 import os
 from pathlib import Path
 
-from ...framework.host.files import write_private
 from ...framework.host.paths import exists
 from ..errors import CommandError
-from . import configuration
+from . import configuration, own_files
 from .external_certificate import CertificateFiles, read_source
 from .installation import LINK_PATH
 from .service import run_tool
@@ -49,7 +48,7 @@ def set_source(site: Site, files: CertificateFiles | None) -> None:
         configuration.write_secret(site, site.certificate_source, json.dumps(files._asdict()))
         sync(site)
     elif exists(site.certificate_source):
-        remove_units()
+        remove_units(site)
         site.certificate_copy.unlink(missing_ok=True)
         site.certificate_source.unlink()
 
@@ -75,14 +74,14 @@ def install_units(site: Site) -> None:
         (".path", _PATH.format(watches="".join(f"PathChanged={directory}\n" for directory in directories))),
         (".timer", _TIMER),
     ):
-        write_private(_UNIT.with_suffix(suffix), (_HEADER + text).encode(), 0o644)
+        own_files.write(site, _UNIT.with_suffix(suffix), (_HEADER + text).encode())
     run_tool("systemctl", "daemon-reload")
     run_tool("systemctl", "enable", "--quiet", *_TRIGGERS)
     run_tool("systemctl", "restart", *_TRIGGERS)
 
 
-def remove_units() -> None:
+def remove_units(site: Site) -> None:
     if exists(_UNIT.with_suffix(".timer")):
         run_tool("systemctl", "disable", "--quiet", "--now", *_TRIGGERS)
     for suffix in (".timer", ".path", ".service"):
-        _UNIT.with_suffix(suffix).unlink(missing_ok=True)
+        own_files.remove(site, _UNIT.with_suffix(suffix))

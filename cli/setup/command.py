@@ -9,7 +9,6 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from ... import __version__
-from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_file, list_directory
 from ...storage import unfinished_restore
 from .. import terminal
@@ -30,6 +29,7 @@ from . import (
     lockdown,
     notifications,
     own_ca,
+    own_files,
     plan,
     recovery,
     report,
@@ -315,7 +315,7 @@ def _start(
             if snapshot or is_new_machine:
                 _remove_forbidden_names(site, local_server, service)
             if site.system:
-                write_private(report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode(), 0o644)
+                own_files.write(site, report.PROFILE_PATH, f"{report.shell_exports(site, local_server)}\n".encode())
             if not (logs_in and is_new_machine) and (lacking := latest_snapshots.find_lacking(site)):
                 if can_restart:
                     with private.replacing(service), recovery.root_access(site, private):
@@ -324,8 +324,9 @@ def _start(
                 else:
                     print(latest_snapshots.advice(lacking))
             if disk:  # last, so that a faulty disk leaves a finished server
+                cluster_id = local_server.cluster_id()
                 with private.replacing(service):
-                    _back_up(site, private, disk)
+                    _back_up(site, private, disk, cluster_id)
                 local_server.wait_until_ready(service)
         finally:
             service.finish()
@@ -339,8 +340,8 @@ def _start(
         print(f"\n{advice}")
 
 
-def _back_up(site: Site, server: PrivateServer, disk: BackupDisk) -> None:
-    disk.prepare()
+def _back_up(site: Site, server: PrivateServer, disk: BackupDisk, cluster_id: str) -> None:
+    disk.prepare(site, cluster_id)
     with recovery.root_access(site, server):
         file = disk.take_snapshot(site, server.admin.client)
     print(f"\nSaved and verified {file}\nTo restore it, you need the unseal key. Do not store the key on that disk.\n")
@@ -360,7 +361,7 @@ def _save_ca_certificate(site: Site, local_server: LocalServer, runner: Service,
     certificate = local_server.fetch_ca_certificate()
     if certificate is None and exists(site.ca_file):  # clients need the file to reach a damaged server
         return []
-    write_private(site.ca_file, certificate or b"", 0o644)
+    own_files.write(site, site.ca_file, certificate or b"")
     if not local_server.has_own_certificate:
         return []
     if not certificate:

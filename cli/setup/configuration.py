@@ -18,6 +18,7 @@ from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.host.files import write_private
 from ...framework.host.paths import exists
 from ..errors import CommandError
+from . import own_files
 from .endpoint import Endpoint
 from .external_certificate import served_files
 from .service import run_tool
@@ -65,7 +66,7 @@ def write_missing_files(site: Site, endpoint: Endpoint) -> None:
         return
     if not exists(site.unseal_key):
         write_secret(site, site.unseal_key, secrets.token_hex(32))
-    site.ca_file.unlink(missing_ok=True)  # of an earlier server; see ``is_complete``
+    own_files.remove(site, site.ca_file)  # of an earlier server; see ``is_complete``
     write_secret(site, site.password_file, generate_password())
     write_secret(site, site.config_file, render(site, endpoint))
 

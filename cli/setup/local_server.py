@@ -111,6 +111,9 @@ class LocalServer:
         """Return the version of the running server, or "" if it is too old to report one."""
         return str(self._request("GET", "sys/health").get("caveau_version", ""))
 
+    def cluster_id(self) -> str:
+        return str(self._request("GET", "sys/health").get("cluster_id", ""))
+
     def fetch_ca_certificate(self) -> bytes | None:
         """Return the PEM certificate of the CA that issues the server's certificate, empty bytes if there is none, or
         None if damaged storage makes it unreadable.

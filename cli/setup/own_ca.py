@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ...framework.host.files import write_private
 from ...framework.host.paths import exists
 from .. import terminal
+from . import own_files
 from .local_server import LocalServer
 from .private_server import PrivateServer
 from .service import Service
@@ -25,7 +25,7 @@ def update_without_tls(site: Site, local_server: LocalServer, service: Service, 
             return
         private.restart()
         if (certificate := private.admin.fetch_ca_certificate()) is not None or not exists(site.ca_file):
-            write_private(site.ca_file, certificate or b"", 0o644)
+            own_files.write(site, site.ca_file, certificate or b"")
     local_server.wait_until_ready(service)
 
 

@@ -17,9 +17,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
-from ...framework.host.files import write_private
 from ...framework.host.paths import exists, is_directory, is_file
 from ..errors import CommandError
+from . import own_files
 from .installation import LINK_PATH
 from .site import SERVICE_USER, Site, is_port_in_use
 
@@ -104,18 +104,18 @@ class SystemdService:
         """
         self._unit_directory.mkdir(parents=True, exist_ok=True)
         if self._site.system:
-            write_private(self._unit, _SYSTEM_UNIT_PATH.read_bytes(), 0o644)
+            own_files.write(self._site, self._unit, _SYSTEM_UNIT_PATH.read_bytes())
             if not any(Path("/sys/class/rtc").glob("*")) or _is_raspberry_pi():
                 for file, text in (
                     (self._time_sync_drop_in, _TIME_SYNC_DROP_IN),
                     (self._timeout_drop_in, _TIME_SYNC_TIMEOUT_DROP_IN),
                 ):
                     file.parent.mkdir(exist_ok=True)
-                    write_private(file, text.encode(), 0o644)
+                    own_files.write(self._site, file, text.encode())
         else:
             command = " ".join(f'"{_escape_unit_word(word)}"' for word in _server_command(self._site))
             text = _USER_UNIT.format(command=command)
-            write_private(self._unit, text.encode(), 0o644)
+            own_files.write(self._site, self._unit, text.encode())
             if not exists(self._linger_file):  # without lingering, a user service runs only during a login session
                 with contextlib.suppress(CommandError):  # not every system allows this without root
                     run_tool("loginctl", "enable-linger", self._linger_file.name)
@@ -155,7 +155,7 @@ class SystemdService:
         if exists(self._unit):
             run_tool(*self._systemctl, "disable", "--quiet", "--now", "caveau")
         for file in (self._unit, self._time_sync_drop_in, self._timeout_drop_in):
-            file.unlink(missing_ok=True)
+            own_files.remove(self._site, file)
             if file != self._unit and is_directory(file.parent) and not any(file.parent.iterdir()):
                 file.parent.rmdir()
         run_tool(*self._systemctl, "daemon-reload")

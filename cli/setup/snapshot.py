@@ -21,7 +21,7 @@ from ...framework.host.files import replace_durably
 from ...framework.host.paths import exists
 from ...storage import unfinished_restore
 from ..errors import CommandError
-from . import configuration, daily_snapshot
+from . import configuration, daily_snapshot, own_files
 from .endpoint import Endpoint
 from .external_certificate import certified_names
 from .site import LOCAL_NAMES, SERVICE_USER, Site, authority, load_config
@@ -30,6 +30,8 @@ if TYPE_CHECKING:
     from ...framework.storage import ReadView
     from ...server.config.model import StorageConfig
     from ...storage.seals.group import ServerSeal
+
+_WORK_MARKER = "created-by-caveau-setup"
 
 
 class SavedAddress(NamedTuple):
@@ -181,9 +183,13 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
     if snapshot.resolve().is_relative_to(work.resolve()):
         raise CommandError(f"The restore empties {work}, so move the snapshot elsewhere first.", 1)
     site.state.mkdir(mode=0o700, parents=True, exist_ok=True)
-    shutil.rmtree(work, ignore_errors=True)  # left by a killed restore
+    if not work.is_symlink() and exists(work / _WORK_MARKER):  # left by a killed restore
+        shutil.rmtree(work)
+    elif os.path.lexists(work):
+        own_files.move_aside(work)
     work.mkdir(mode=0o700, parents=True)
     try:
+        (work / _WORK_MARKER).touch()
         (data := work / "data").mkdir(mode=0o700)
         staged = replace(storage, options={**storage.options, "path": str(data)})
         try:

@@ -9,7 +9,7 @@ from pathlib import Path
 from ...framework.host.paths import exists
 from ..errors import CommandError
 from ..invocation import Invocation
-from . import backup_mount, certificate_sync, configuration, installation, report
+from . import backup_mount, certificate_sync, configuration, installation, own_files, report
 from .service import run_tool, select_service
 from .site import SERVICE_USER, Site
 
@@ -33,9 +33,9 @@ def undo(run: Invocation, site: Site, confirm: Callable[[Invocation], bool]) -> 
     if run.flags.get_bool("dry-run") or not confirm(run):
         return 0
     if site.system:
-        certificate_sync.remove_units()
-        backup_mount.remove_units()
-        report.PROFILE_PATH.unlink(missing_ok=True)
+        certificate_sync.remove_units(site)
+        backup_mount.remove_units(site)
+        own_files.remove(site, report.PROFILE_PATH)
     runner.remove()
     if delete_data:
         _delete_data(site)

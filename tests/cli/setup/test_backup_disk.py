@@ -51,6 +51,7 @@ def test_an_upgrade_keeps_the_schedules(machine):
     paths = f"{AUTO}/config/daily", f"{AUTO}/config/disk"
     before = [machine.read(path) for path in paths]
     assert "the server restarts" in machine.run(CAVEAU, "setup", "-yes")
+    assert not machine.created("*.replaced-*")
     assert [machine.read(path) for path in paths] == [before[0] | {"keep_latest": True}, before[1]]
     assert machine.take_snapshot() == ""
 
@@ -84,6 +85,13 @@ def test_the_server_does_not_wait_for_the_disk_even_if_release_0_6_did(machine):
     assert "mnt-backup.mount" in machine.shell(ordering)
     machine.run("caveau", "setup", "-yes")
     assert "mnt-backup.mount" not in machine.shell(ordering)
+
+
+def test_only_this_servers_snapshots_change_their_owner(machine):
+    """The user 4321 stands for this server on an earlier machine, and for another server."""
+    machine.shell("cd /run/stick/caveau; touch other.snap; chown -R 4321:4321 .; chmod 700 .")
+    machine.run("caveau", "setup", "-yes", "-backup-disk=/mnt/backup")
+    assert machine.shell("cd /run/stick/caveau; find . -uid 4321").split() == [".", "./other.snap"]
 
 
 def test_a_full_disk_fails_the_setup_and_leaves_the_server_running(machine):

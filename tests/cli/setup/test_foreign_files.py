@@ -1,9 +1,17 @@
 """``caveau setup`` leaves the owner's files alone, even in the places that it uses itself."""
 
+import shutil
+import sys
+from pathlib import Path
+
 import pytest
-from caveau.cli.setup import installation
+from caveau.cli.errors import CommandError
+from caveau.cli.setup import configuration, installation, own_files, service, snapshot
+from caveau.cli.setup.endpoint import Endpoint
+from caveau.cli.setup.site import Site
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU
+from caveau.tests.support import released
 
 
 @pytest.mark.parametrize("clean_up", [installation.remove_old_copies, installation.remove])
@@ -27,3 +35,52 @@ def test_a_unit_is_replaced_only_if_it_runs_this_server(tmp_path):
         assert machine.run("cat", unit) == text
         machine.run("tee", unit, text="[Service]\nExecStart=caveau server -config=/etc/caveau/caveau.hcl\n")
         assert "This sets up a server" in machine.run(CAVEAU, "setup", "-dry-run")
+
+
+@pytest.fixture
+def site(tmp_path):
+    (tmp_path / "config").mkdir()
+    return Site(tmp_path / "config", tmp_path / "state", False, (), 8200)
+
+
+def kept_copies(directory):
+    return [file.read_text() for file in directory.rglob("*.replaced-*")]
+
+
+@pytest.mark.parametrize("action", [lambda runner: runner.start(restart=False), service.SystemdService.remove])
+def test_an_edited_unit_is_kept_and_an_unedited_one_is_not(action, site, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(service, "run_tool", lambda *command: "")  # this machine's systemd must not be changed
+    runner, unit = service.SystemdService(site), tmp_path / "systemd/user/caveau.service"
+    runner.start(restart=False)
+    (site.config / "setup-files.json").unlink()  # as after 0.7.0
+    for python in ("/new/python", "/newer/python"):
+        monkeypatch.setattr(sys, "executable", python)
+        runner.start(restart=False)
+    assert (kept_copies(tmp_path), capsys.readouterr().err) == ([], "")
+    unit.write_text(edited := unit.read_text().replace("/newer/", "/my/"))
+    action(runner)
+    assert (kept_copies(tmp_path), "is kept as" in capsys.readouterr().err) == ([edited], True)
+
+
+def test_a_first_setup_keeps_the_owners_ca_file(site):
+    site.ca_file.write_text("my CA")
+    configuration.write_missing_files(site, Endpoint(site.address, site.port))
+    assert kept_copies(site.config) == ["my CA"]
+
+
+def test_a_restore_keeps_a_directory_that_it_has_not_created(site, tmp_path):
+    (site.state / "data.restoring").mkdir(parents=True)
+    (site.state / "data.restoring/notes").write_text("mine")
+    (file := tmp_path / "empty.snap").touch()
+    storage = snapshot.find_storage(site)
+    with pytest.raises(CommandError, match="not be restored"), snapshot.build_data(site, storage, file, "ab" * 32):
+        pass
+    assert [notes.read_text() for notes in site.state.glob("*/notes")] == ["mine"]
+
+
+@pytest.mark.parametrize("release", [*map(released.parameter, released.RELEASES)])
+def test_the_unit_of_an_earlier_release_is_replaced_without_a_copy(release, site, tmp_path):
+    unit = shutil.copy(released.installed(release) / "caveau/systemd/caveau.service", tmp_path)
+    own_files.write(site, Path(unit), b"new")
+    assert kept_copies(tmp_path) == []

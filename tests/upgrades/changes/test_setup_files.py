@@ -1,0 +1,49 @@
+"""What ``sudo caveau setup`` does with an edited unit, and with the snapshots that are already on a backup disk."""
+
+import pytest
+from caveau.tests.cli.setup.machine import Machine
+from caveau.tests.cli.setup.test_setup import CAVEAU
+from caveau.tests.support import released
+
+from .comparison import CURRENT, Release
+
+pytestmark = [pytest.mark.long, pytest.mark.peer]
+
+_UNIT = "/etc/systemd/system/caveau.service"
+
+
+@pytest.fixture(scope="module", params=[CURRENT, released.V0_7])
+def home(request, tmp_path_factory):
+    """Yield the release under test, a machine that 0.7.0 has set up, and a function that repeats the setup."""
+    old, flags = released.command(released.V0_7), ("setup", "-yes", "-backup-disk=/mnt/backup")
+    command = [CAVEAU] if request.param == CURRENT else old
+    with Machine(tmp_path_factory.mktemp("machines") / "home") as machine:
+        machine.run("sh", "-ec", "mount --make-rshared /; mkdir -p /mnt/backup; mount -t tmpfs none /mnt/backup")
+        machine.run(*old, *flags)
+        yield Release(request.param), machine, lambda: machine.run(*command, *flags)
+
+
+def test_an_unedited_setup_takes_over_its_snapshots_from_an_earlier_machine_and_leaves_no_copies(home):
+    _, machine, set_up = home
+    machine.run("chown", "-R", "4321:4321", "/mnt/backup/caveau")
+    set_up()
+    assert (machine.run("find", "/mnt/backup", "-uid", "4321"), machine.created("*.replaced-*")) == ("", set())
+
+
+def test_another_server_keeps_its_snapshots_and_their_directory(home):
+    release, machine, set_up = home
+    machine.run("sh", "-ec", "cd /mnt/backup/caveau; touch other.snap; chown 4321:4321 . other.snap")
+    set_up()
+    owners = machine.run("stat", "-c", "%u", "/mnt/backup/caveau", "/mnt/backup/caveau/other.snap").split()
+    with release.fixed():
+        assert owners == ["4321", "4321"]
+
+
+def test_edits_are_not_lost(home):
+    release, machine, set_up = home
+    files = _UNIT, f"{_UNIT}.d/backup-disk.conf", "/etc/profile.d/caveau.sh", "/etc/caveau/ca.pem"
+    machine.run("tee", "-a", *files, text="# my edit\n")
+    set_up()
+    kept = machine.run("grep", "-rl", "# my edit", "/etc/systemd/system", "/etc/profile.d", "/etc/caveau", check=False)
+    with release.fixed():
+        assert sorted(file.partition(".replaced-")[0] for file in kept.split()) == sorted(files)
