@@ -104,11 +104,11 @@ def install_node_project(project: Path, directory: Path) -> Path:
     """Copy a Node.js project to ``directory``, install its dependencies there and return the directory."""
     require("node", "npm")
     shutil.copytree(project, directory, dirs_exist_ok=True, ignore=shutil.ignore_patterns("node_modules"))
-    result = subprocess.run(
-        # By default, npm waits five minutes before it repeats a stalled download.
-        ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund", "--fetch-timeout=45000"],
-        cwd=directory, capture_output=True, text=True,
-    )  # fmt: skip
+    command = ["npm", "ci", "--ignore-scripts", "--prefer-offline", "--no-audit", "--no-fund"]
+    try:
+        result = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=180)
+    except subprocess.TimeoutExpired:  # npm 11 can hang for ever while it unpacks a download.
+        result = subprocess.run(command, cwd=directory, capture_output=True, text=True)
     assert result.returncode == 0, result.stderr
     return directory
 
