@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 from caveau.cli.errors import CommandError
-from caveau.cli.setup import configuration, installation, own_files, service, snapshot
+from caveau.cli.setup import backup_mount, certificate_sync, configuration, installation, own_files, service, snapshot
 from caveau.cli.setup.endpoint import Endpoint
 from caveau.cli.setup.site import Site
 from caveau.tests.cli.setup.machine import Machine
@@ -84,3 +84,18 @@ def test_the_unit_of_an_earlier_release_is_replaced_without_a_copy(release, site
     unit = shutil.copy(released.installed(release) / "caveau/systemd/caveau.service", tmp_path)
     own_files.write(site, Path(unit), b"new")
     assert kept_copies(tmp_path) == []
+
+
+@pytest.mark.parametrize("text", [
+    backup_mount._MARKER + backup_mount._MOUNT_TEXT.format(
+        device="/dev/disk/by-uuid/1", device_unit="a.device", path="/mnt/backup", options="nofail,nosuid,nodev"),
+    certificate_sync._HEADER + certificate_sync._PATH.format(watches="PathChanged=/etc/ssl/\n"),
+    certificate_sync._HEADER + certificate_sync._TIMER,
+    service._TIME_SYNC_DROP_IN,
+    service._TIME_SYNC_TIMEOUT_DROP_IN,
+], ids=["mount", "path", "timer", "clock", "timeout"])  # fmt: skip
+@pytest.mark.parametrize("edit", ["", "Nice=5\n"])
+def test_a_unit_without_a_record_is_kept_only_if_it_was_edited(text, edit, site, tmp_path):
+    (unit := tmp_path / "unit").write_text(text + edit)
+    own_files.remove(site, unit)
+    assert kept_copies(tmp_path) == ([text + edit] if edit else [])
