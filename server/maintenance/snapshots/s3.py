@@ -26,7 +26,7 @@ from ....framework.errors import InvalidRequest, StoreError
 from ....framework.records import record_class
 from ....framework.wire import LINE
 from ....storage.snapshot_file import read_meta
-from .target import NameTaken
+from .errors import NameTaken
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse

@@ -35,13 +35,14 @@ from ....storage.store import Store, Transaction
 from ...seal.root_key import RECOVERY_KEY, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from .changes import MIN_PAUSE_SECONDS, is_change, pause_after
+from .errors import NameTaken
 from .records import CONFIG_PREFIX as CONFIG_PREFIX
 from .records import STATUS_PREFIX as STATUS_PREFIX
 from .records import UNKNOWN_KEYS, Status
 from .records import Schedule as Schedule
 from .restore_report import RestoreReport
 from .retention import Carryover, FileLedger, Retention, read_ledger
-from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, NameTaken, Target, file_name, is_mounted
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted
 
 if TYPE_CHECKING:
     from .own import OwnSnapshot

@@ -18,6 +18,7 @@ from ....framework.errors import InvalidRequest, StoreError
 from ....framework.host.files import describe_os_error, replace_durably, sync_path
 from ....framework.host.paths import is_file, is_mount_point, list_directory
 from ....framework.records import record_class
+from .errors import NameTaken
 
 if TYPE_CHECKING:
     from .s3 import Bucket
@@ -26,13 +27,6 @@ T = TypeVar("T")
 
 _TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
 INCOMPLETE_SUFFIX, LATEST_SUFFIX = ".incomplete.snap", ".latest.snap"
-
-
-class NameTaken(StoreError):
-    """The destination already has a file with the name of a new snapshot."""
-
-    def __init__(self, url: str) -> None:
-        super().__init__(f"{url} belongs to another server: give each its own file_prefix")
 
 
 def target_from_options(options: Mapping[str, Any]) -> Target:
