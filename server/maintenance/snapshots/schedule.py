@@ -57,6 +57,7 @@ _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is sho
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _OWN_SNAPSHOT_CHECK_SECONDS = 5.0
 _MOUNT_GRACE_SECONDS = 90.0  # at boot, the server can be ready before a disk is mounted
+_MOUNT_CHECK_SECONDS = 5.0
 
 
 class Schedules:
@@ -75,7 +76,7 @@ class Schedules:
         self._saved_versions: dict[str, tuple[int, int]] = {}
         """What each schedule's last snapshot has. After an unseal this is unknown, which counts as a change."""
         self._paused_until: dict[str, float] = {}  # for latest snapshots, on the monotonic clock
-        self._loaded_at = 0.0  # on the monotonic clock
+        self._mount_deadlines: dict[str, float] = {}  # of the loaded schedules, on the monotonic clock
         self.retention = Retention(self._clock, location_of(seal.physical), lambda: not self.own or self.own.is_single)
         self.restore_report = RestoreReport(location_of(seal.physical))
         self._carryover: Carryover | None = None
@@ -92,7 +93,6 @@ class Schedules:
     async def load(self, store: Store) -> None:
         """Load the schedules, before anyone can change them."""
         self._store, store.observe_commit = store, self._observe_commit
-        self._loaded_at = self._clock.monotonic()
         await self.restore_report.load(store)
         for name in await store.list(CONFIG_PREFIX):
             raw, status = await get_intact(store, CONFIG_PREFIX + name), await get_intact(store, STATUS_PREFIX + name)
@@ -101,12 +101,10 @@ class Schedules:
                 self.statuses[name] = await self._load_ledger(store, name, Status.load(status) if status else Status())
                 self._report(name, self.statuses[name])
                 self._paused_until[name] = self._clock.monotonic() + MIN_PAUSE_SECONDS
-                if self._mount_point(self.all[name]):
-                    due = max(self.statuses[name].due, self._clock.time() + _MOUNT_GRACE_SECONDS)
-                    self.statuses[name] = replace(self.statuses[name], due=due)
             else:
                 self._health.report("backup", name, "the schedule is damaged: run `caveau operator verify -repair`")
         self._carryover, self._unexamined = None, [*self.all.values()]
+        self._mount_deadlines = dict.fromkeys(self.all, self._clock.monotonic() + _MOUNT_GRACE_SECONDS)
 
     async def _load_ledger(self, store: Store, name: str, status: Status) -> Status:
         """Load a schedule's ledger, and return its status as it is after an upgrade or a restore."""
@@ -190,6 +188,7 @@ class Schedules:
         """Put a committed schedule into effect, and wake the scheduler."""
         self.all[schedule.name], self.statuses[schedule.name] = schedule, status
         self.retention.ledgers.setdefault(schedule.name, FileLedger())
+        self._mount_deadlines.pop(schedule.name, None)  # the caller may be waiting for the result
         self._changed.set()
 
     def remove(self, name: str) -> None:
@@ -232,13 +231,17 @@ class Schedules:
             self._round_finished.set()
             timeout = None
             if self.all:
-                due = min(status.due for status in self.statuses.values())
-                timeout = min(max(due - self._clock.time(), 0.0), _MAX_SLEEP_SECONDS)
+                timeout = min(_MAX_SLEEP_SECONDS, *map(self._seconds_until_next_check, self.all))
             if self.own is not None:
                 timeout = min(_OWN_SNAPSHOT_CHECK_SECONDS, inf if timeout is None else timeout)
             await tasks.wait_at_most(timeout, self._changed)
             if self.own is not None and not self._changed.is_set():
                 await self.own.maintain(self._save_to_target)
+
+    def _seconds_until_next_check(self, name: str) -> float:
+        if name in self._mount_deadlines:
+            return _MOUNT_CHECK_SECONDS
+        return max(self.statuses[name].due - self._clock.time(), 0.0)
 
     async def wait_for_snapshot(self, name: str, status: Status) -> None:
         """Wait for the snapshot that is due according to ``status``. Raises StoreError if it reports a problem."""
@@ -252,6 +255,8 @@ class Schedules:
 
     async def take_due_snapshots(self) -> None:
         for name, schedule in list(self.all.items()):
+            if await self._awaits_disk(schedule):
+                continue
             if schedule in self._unexamined and not self._is_pruning_paused:
                 await self._examine(schedule)
             needs_new_keys = await self._needs_new_keys(schedule)
@@ -270,6 +275,14 @@ class Schedules:
                 self._report(name, status)
                 await self._save_status(name, status)
         await self._save_ledgers()
+
+    async def _awaits_disk(self, schedule: Schedule) -> bool:
+        """Return whether the server has just started, and the schedule's disk may yet be mounted."""
+        is_early = self._clock.monotonic() < self._mount_deadlines.get(schedule.name, -inf)
+        if is_early and (mount_point := self._mount_point(schedule)) and not await is_mounted(mount_point):
+            return True
+        self._mount_deadlines.pop(schedule.name, None)
+        return False
 
     async def _examine(self, schedule: Schedule) -> None:
         """Look at the destination once after a start, because outdated data has a wrong idea of what is there."""
@@ -319,11 +332,7 @@ class Schedules:
         status, now = self.statuses.get(schedule.name), self._clock.monotonic()
         if status is None or status.errors or self._health.damaged or not await self.lacks_current_keys(status):
             return False
-        if status.latest_errors:
-            return now >= self._paused_until.get(schedule.name, -inf)
-        if (mount_point := self._mount_point(schedule)) and now < self._loaded_at + _MOUNT_GRACE_SECONDS:
-            return await is_mounted(mount_point)
-        return True
+        return not status.latest_errors or now >= self._paused_until.get(schedule.name, -inf)
 
     def _mount_point(self, schedule: Schedule) -> str:
         return schedule.options.get("local_mount_point") or self.retention.mount_point(schedule.name)

@@ -203,7 +203,23 @@ async def test_a_disk_has_time_to_be_mounted_after_a_start(server, after, mounte
     await after(60)
     assert (await status(server))["consecutive_errors"] == 0
     mounted.add(tmp_path)
-    assert len(await after(30)) == 2
+    assert len(await after(5)) == 2
+
+
+@pytest.mark.parametrize("is_mounted", [True, False])
+async def test_an_overdue_snapshot_waits_only_for_a_missing_disk_and_not_for_long(
+    server, after, mounted, tmp_path, is_mounted
+):
+    await configure(server, local_mount_point=str(tmp_path))
+    before = await after(0)
+    await server.seal()
+    if not is_mounted:
+        mounted.clear()
+    server.clock.advance(DAY)
+    await server.unseal()
+    assert (await after(0) != before) == is_mounted
+    await after(90)
+    assert ("no disk is mounted" in (await status(server))["last_snapshot_error"]) != is_mounted
 
 
 async def test_two_servers_on_one_disk_prune_only_their_own_snapshots(after, mounted, tmp_path):
