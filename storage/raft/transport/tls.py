@@ -97,7 +97,6 @@ class PeerConnection(asyncio.Protocol):
         self._next_receipt_at = -inf
         self.peer = ""  # see ``peer_name``
         self.identity = "", ""  # the node ID and the disk ID, from its certificate or its ``DiskClaim``
-        self._serial_without_disk_id = ""  # of the peer's certificate
         self.greeting: Greeting | None = None
         self.receipts = 0
         self.opened_at = inf
@@ -126,10 +125,7 @@ class PeerConnection(asyncio.Protocol):
             return
         set_tcp_user_timeout(stream)
         _enable_tcp_keepalive(stream)
-        if not (disk_id := disk_id_of(certificate)):
-            self._serial_without_disk_id = str(certificate.get("serialNumber", ""))
-            disk_id = self._owner.claimed_disks.get(self._serial_without_disk_id, "")
-        self._transport, self.identity, self.opened_at = stream, (peer, disk_id), self._loop.time()
+        self._transport, self.identity, self.opened_at = stream, (peer, disk_id_of(certificate)), self._loop.time()
         self.send(encode(Greeting(self._owner.address)))
         if self._owner.disk_id:
             self.send(encode(DiskClaim(self._owner.disk_id)))
@@ -168,20 +164,20 @@ class PeerConnection(asyncio.Protocol):
                 raise MalformedMessage("invalid address in the greeting")
             self.greeting = frame
         elif isinstance(frame, DiskClaim):
-            if self._serial_without_disk_id:
-                self._accept_claim(frame.disk_id)
+            self._accept_claim(frame.disk_id)
         elif frame is not None:
             if is_on_replication_stream(frame):
                 self._owner.incoming_streams[self.peer] = self
             self._owner.receiver.on_message(self.peer, frame)
 
     def _accept_claim(self, disk_id: str) -> None:
-        """A connection keeps its name, so a replaced disk must connect again. It then learns that it was removed."""
-        self.identity = self.identity[0], disk_id
-        if self._owner.name_of(self) != self.peer:
-            _log.warning("rejected a cluster connection: node %s has started on a replaced disk", self.peer)
-            self._owner.claimed_disks[self._serial_without_disk_id] = disk_id
-            self.close()
+        """A claim holds only for this connection, because the member's own disk may have the same certificate."""
+        self.identity = self.identity[0], self.identity[1] or disk_id
+        if self._transport is not None and self._owner.name_of(self) != self.peer:
+            _log.warning("node %s has started on a replaced disk", self.peer)
+            # The connection stays open under its new name, so that the peer can learn that it was removed.
+            self._owner.unregister(self)
+            self._owner.register(self)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Unregister the connection, and resolve ``lost``. Idempotent."""
@@ -236,8 +232,6 @@ class TlsTransport:
         """The ``host:port`` that this node advertises on new connections."""
         self.disk_id = ""
         """If set, this node sends a ``DiskClaim`` on new connections."""
-        self.claimed_disks: dict[str, str] = {}
-        """The disk IDs that replaced disks have claimed, by the serial number of a certificate that states none."""
         self._client, self._server = client, server
         self._listen = listen
         self._listener: asyncio.Server | None = None

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import shutil
 
 import pytest
 from caveau.server.cluster.disk_id import DISK_ID_FILE_NAME
@@ -66,6 +67,20 @@ async def test_a_peer_json_without_a_disk_id_lets_only_the_members_disk_vote(tmp
         await eventually(lambda: not a.seal.sealed)
         await asyncio.sleep(20)
         assert c.cluster.engine.status.removed == is_replaced
+
+
+async def test_a_member_stays_although_a_replaced_disk_has_the_same_peer_json(tmp_path):
+    async with cluster(tmp_path, *"abc", seals=PEER, patience=1) as (nodes, key):
+        await asyncio.sleep(2)  # for the renewal that follows a join
+        nodes[2].cluster.disk_id = ""  # as in release 0.7.0
+        await nodes[2].cluster.peer_unseal.save_credentials()
+        await (await replace_disk(nodes, 2, tmp_path, key)).stop()
+        await asyncio.to_thread(shutil.copy, tmp_path / "c/peer.json", tmp_path / "new/c")
+        for folder, is_replaced in ((tmp_path, True), (tmp_path / "new", False)):
+            c = await start_node(nodes, 2, folder)
+            await asyncio.sleep(20)
+            assert c.cluster.engine.status.removed == is_replaced
+            await c.stop()
 
 
 @pytest.mark.parametrize("has_lost_its_log", [False, True])
