@@ -128,7 +128,7 @@ def _require_replaceable(directory: Path, change: Change) -> None:
     if change.old:
         target = Target(directory, change.file.path)
         try:
-            target.stage(change.new._replace(data=b""))
+            target.stage(change.new._replace(data=b""), {})
         except ProjectError as error:
             advice = "Make this user the owner of the file and its directory with chown, or add the project as root."
             raise ProjectError("write", f"{error} {advice}") from None

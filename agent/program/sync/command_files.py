@@ -7,7 +7,7 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from itertools import groupby, pairwise
+from itertools import pairwise, takewhile
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,7 +16,7 @@ from .project import Project
 from .trust import require_trusted
 
 _SCRIPT_SUFFIXES = (".sh", ".py")
-_COMPOSE_PROGRAM = re.compile(r"((docker|podman)-)?compose")
+_COMPOSE_PROGRAM = re.compile(r"(.*[/=])?((docker|podman)[-_ ])?compose")
 
 
 class ComposeInputs(NamedTuple):
@@ -70,9 +70,18 @@ def require_trusted_commands(project: Project) -> None:
 
 
 def _compose_calls(command: Sequence[str]) -> list[list[str]]:
-    """Return the words of each call, without other commands, such as ``rm -f``."""
-    calls = ([*words] for is_operator, words in groupby(_shell_words(command), _is_operator) if not is_operator)
-    return [call for call in calls if any(map(_COMPOSE_PROGRAM.fullmatch, map(os.path.basename, call)))]
+    """Return each call up to its subcommand, after which ``-f`` has other meanings, as in ``rm -f``."""
+    words = _shell_words(command)
+    return [
+        [word for _, word in takewhile(_precedes_subcommand, pairwise(["-", *words[start:]]))]
+        for start, program in enumerate(words)
+        if _COMPOSE_PROGRAM.fullmatch(program)
+    ]
+
+
+def _precedes_subcommand(pair: tuple[str, str]) -> bool:
+    before, word = pair
+    return not word.isalpha() or (before.startswith("-") and "=" not in before)
 
 
 def _words_to_run(command: Sequence[str]) -> list[str]:
@@ -80,14 +89,12 @@ def _words_to_run(command: Sequence[str]) -> list[str]:
     return [word for before, word in pairwise(["", *_shell_words(command)]) if before not in (">", ">>", "&>", "&>>")]
 
 
-def _is_operator(word: str) -> bool:
-    return word in (";", "&", "&&", "|", "||")
-
-
 def _shell_words(command: Sequence[str]) -> list[str]:
     words: list[str] = []
     for argument in command:
-        lexer = shlex.shlex(argument, posix=True, punctuation_chars=True)
+        # Unlike a shell, shlex keeps an escaped line break, and starts a comment within a word, as in a URL.
+        text = re.sub(r"(?<=[^\s;&|(\\])#", r"\\#", argument.replace("\\\n", ""))
+        lexer = shlex.shlex(text, posix=True, punctuation_chars=True)
         lexer.whitespace_split = True
         with suppress(ValueError):  # With an open quote, it is not meant for a shell.
             words.extend(lexer)

@@ -24,7 +24,7 @@ from .processes import Processes, environment_without
 from .project import FILE_NAME, Project, load_project
 from .rendering import describe_edits, format_names, values_of
 from .source import Fetched
-from .state import Record, State, digest, lock
+from .state import Directory, Record, State, digest, lock
 from .target import Content, Target
 
 _GIT_TIMEOUT_SECONDS = 10
@@ -53,13 +53,14 @@ def deliver(
         versions={path: secret.version for path, secret in secrets.items()},
         files={change.file.path: change.delivered for change in changes},
         staged={change.file.path: _digest_of(change.old) for change in writes},
+        directories=directories_of(project, state),
         is_command_due=state.is_command_due or bool(news),
         failure="",  # An earlier failure must not be reported while the command runs.
         message="",
     )
     try:
         for change in writes:
-            Target(directory, change.file.path).stage(change.new, is_private=change.baseline.has_private_directory)
+            Target(directory, change.file.path).stage(change.new, committed.directories)
             # Without versions, a server that was restored from a backup cannot be told from a rotation.
             if change.old and (
                 change.objection or not all(secrets[path].version.number for path in change.file.secrets)
@@ -109,6 +110,23 @@ def finish(state: State) -> State:
     state = state._replace(files=files, baselines=baselines, staged={}, staged_baselines={}, fingerprint="")
     Record.of(directory).save(state)
     return state
+
+
+def directories_of(project: Project, state: State) -> dict[str, Directory]:
+    """Return the directories above the project's files, as they are, or else as they were or should first be."""
+    directories: dict[str, Directory] = {}
+    for file in project.files:
+        # Such a mode is meant for a container's user, who needs no access to the directory of a mounted file.
+        if file.path not in state.files and max(file.mode, 0) & stat.S_IROTH and (file.user, file.group) == (-1, -1):
+            directories[str((project.directory / file.path).parent)] = Directory(0o700)
+    for path in {str(parent) for file in project.files for parent in (project.directory / file.path).parents}:
+        try:
+            status = Path(path).stat()
+            directories[path] = Directory(status.st_mode & 0o755, status.st_uid, status.st_gid)
+        except OSError:
+            if path in state.directories:
+                directories[path] = state.directories[path]
+    return directories
 
 
 def discard_staged(project: Project) -> None:

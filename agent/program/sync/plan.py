@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shlex
-import stat
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
@@ -97,7 +96,6 @@ def _plan_file(
         history=[*(values for values in history if values != draft.values), draft.values][-_MAX_HISTORY:],
         owner=os.geteuid() if new.user < 0 else new.user,
         mount_point=target.mount_point(),
-        has_private_directory=_needs_private_directory(state, file, target, new),
     )
     rotated = differing(draft.base, digests_of(draft.remote))
     return Change(
@@ -148,16 +146,6 @@ def _follow_references(old: bytes, merged: Merge) -> dict[str, str]:
             break
         variables |= followed
     return variables
-
-
-def _needs_private_directory(state: State, file: File, target: Target, content: Content) -> bool:
-    # Such a mode is meant for a container's user, who needs no access to the directory of a mounted file.
-    if not (content.mode & stat.S_IROTH and (file.user, file.group) == (-1, -1)):
-        return False
-    if (is_private := target.has_private_directory()) is not None:
-        return is_private
-    baseline = state.baselines.get(file.path)
-    return baseline.has_private_directory if baseline else file.path not in state.files
 
 
 def _with_permissions(file: File, data: bytes, old: Content | None) -> Content:

@@ -44,7 +44,14 @@ class Baseline(NamedTuple):
     history: list[str]  # the latest `Delivered.values`
     owner: int
     mount_point: str
-    has_private_directory: bool = False  # which stays so if it has to be created again
+
+
+class Directory(NamedTuple):
+    """How to create a missing directory. A ``user`` or ``group`` of -1 is not set."""
+
+    mode: int = 0o755
+    user: int = -1
+    group: int = -1
 
 
 class Proof(NamedTuple):
@@ -82,6 +89,7 @@ class State(NamedTuple):
     proof: Proof = Proof()
     update: Update = Update()
     has_command: bool = True
+    directories: Mapping[str, Directory] = {}  # those above the files, by absolute path, as they were last seen
 
     @property
     def names(self) -> set[str]:
@@ -173,6 +181,7 @@ class Record(NamedTuple):
                 files={path: Delivered(*file) for path, file in state.files.items()},
                 baselines={path: Baseline(*each) for path, each in state.baselines.items()},
                 staged_baselines={path: Baseline(*each) for path, each in state.staged_baselines.items()},
+                directories={path: Directory(*each) for path, each in state.directories.items()},
                 proof=Proof(*state.proof),
                 update=Update(*state.update),
             )

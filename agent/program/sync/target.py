@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import stat
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import NamedTuple
@@ -16,7 +16,7 @@ from typing import NamedTuple
 from ....framework.host.files import sync
 from ..directories import open_directory
 from .errors import ProjectError
-from .state import Record
+from .state import Directory, Record
 
 _MAX_FILE_BYTES = 32 << 20  # the default limit of a request
 _ACL_ATTRIBUTE = "system.posix_acl_access"
@@ -55,12 +55,6 @@ class Target:
     def mount_point(self) -> str:
         return str(next(filter(os.path.ismount, Path(os.path.realpath(self._path)).parents)))
 
-    def has_private_directory(self) -> bool | None:
-        """Return whether only its owner can enter the file's directory, or None if that is missing."""
-        with self._errors("read"), suppress(FileNotFoundError):
-            return not self._path.parent.stat().st_mode & 0o077
-        return None
-
     def mark(self, owner: int) -> None:
         """Mark the file, if possible, so that a ``chown`` can be told from a file that someone has put in its place."""
         with suppress(OSError), self._opened_file(owner) as handle:
@@ -72,16 +66,18 @@ class Target:
                 return os.getxattr(handle, _MARK_ATTRIBUTE) == os.fsencode(os.path.abspath(self._path))
         return False
 
-    def stage(self, content: Content, *, is_private: bool = False) -> None:
-        """Write the new content durably, next to the file. ``is_private`` applies if its directory is missing."""
+    def stage(self, content: Content, directories: Mapping[str, Directory]) -> None:
+        """Write the new content durably, next to the file. ``directories`` applies to those that are missing."""
         self.discard()
         with self._errors("write"):
             for path in reversed(self._path.parents):
                 if not path.exists():
+                    mode, user, group = directories.get(str(path), Directory())
                     with _opened(path.parent) as directory:
-                        os.mkdir(
-                            path.name, 0o700 if is_private and path == self._path.parent else 0o755, dir_fd=directory
-                        )
+                        os.mkdir(path.name, mode, dir_fd=directory)
+                        with suppress(OSError), _opened(path) as created:  # Only root can give it to another user.
+                            if not os.listdir(created):  # The parent's owner may have swapped it.
+                                os.fchown(created, user, group)
                         sync(directory)
             with _opened(self._path.parent) as directory:
                 handle = os.open(self._staged_name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600, dir_fd=directory)

@@ -21,7 +21,7 @@ from .command_files import require_trusted_commands
 from .compose.client import Compose
 from .compose.update import update_containers
 from .decisions import Memory, Outcome, Retry
-from .delivery import announce, deliver, discard_staged, finish
+from .delivery import announce, deliver, directories_of, discard_staged, finish
 from .errors import Outage, ProjectError
 from .plan import plan
 from .processes import Processes, environment_without
@@ -79,6 +79,7 @@ class Visitor:
         self._state = finish(self._state)
         project = load_project(Path(self._state.directory))
         state = self._state._replace(has_command=bool(project.compose or project.command))
+        state = state._replace(directories=directories_of(project, state))
         revisions = [source.revisions.get(path) for path in project.secrets]
         fingerprint, now = _fingerprint(project, revisions, _read_files(project)), time.monotonic()
         discard_staged(project)  # left by a crash before the commit
@@ -186,5 +187,5 @@ def _read_files(project: Project) -> list[Content | None]:
 
 
 def _fingerprint(project: Project, revisions: Sequence[int | None], contents: Sequence[Content | None]) -> str:
-    privacy = [Target(project.directory, file.path).has_private_directory() for file in project.files]
-    return digest([project.files, revisions, [each and (digest(each.data), *each[1:]) for each in contents], privacy])
+    disks = [Target(project.directory, file.path).mount_point() for file in project.files]
+    return digest([project.files, revisions, [each and (digest(each.data), *each[1:]) for each in contents], disks])

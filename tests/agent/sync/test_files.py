@@ -164,10 +164,65 @@ def test_a_vanished_directory_returns_as_private_as_it_was(host, is_private):
     assert (files_with("hunter1"), runs(), Path("keys").stat().st_mode) == (3, 1, Path("away").stat().st_mode)
 
 
-def test_nothing_is_written_to_an_empty_mount_point(host):
+def declare(*files):
+    table = '[[file]]\npath = "{}"\nmode = "{}"\nsecret = "secret/nas/app"\nfield = "PW"\n'
+    Path("caveau.toml").write_text("".join(table.format(*file) for file in files))
+
+
+def test_a_new_directory_is_private_if_any_of_its_files_needs_that(host):
+    declare(("keys/own", "0600"), ("keys/mounted", "0644"))
+    host.sync("add")
+    assert Path("keys").stat().st_mode & 0o777 == 0o700
+
+
+def test_all_vanished_directories_return_with_their_modes_and_owners(host):
+    def permissions():
+        return [(each.st_mode, each.st_uid, each.st_gid) for each in map(os.stat, ("keys", "keys/db"))]
+
+    Path("keys/db").mkdir(parents=True)
+    declare(("keys/db/pw", "0644"))
+    host.sync("add")
+    Path("keys").chmod(0o750)
+    if not os.geteuid():
+        os.chown("keys", 1234, 1235)
+    host.sync()
+    before = permissions()
+    Path("keys").rename("away")
+    host.sync()
+    assert permissions() == before
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "mount -t tmpfs tmpfs disk && add",
+        'add && mv disk/env . && mount -t tmpfs tmpfs disk && cp -p env disk && "$0" -m caveau sync',
+    ],
+)
+def test_nothing_is_written_to_an_empty_mount_point(host, script):
     require_namespaces()
     Path("disk").mkdir()
-    script = 'mount -t tmpfs tmpfs disk && "$0" -m caveau sync add -file=disk/env secret/nas/app'
+    script = f'add() {{ "$0" -m caveau sync add -file=disk/env secret/nas/app; }}; {script}'
     subprocess.run(["unshare", "--mount", "sh", "-c", script, sys.executable], check=True)
     assert "no disk is mounted" in host.sync(code=2)
     assert not os.listdir("disk")
+
+
+@pytest.mark.parametrize(
+    ("script", "file"),
+    [
+        ("rm -f pid\ntrue docker compose up", "compose.yaml"),
+        ("(rm -f pid); true docker compose up", "compose.yaml"),
+        ("echo $#; true docker compose up", "compose.yaml"),
+        ("true docker compose rm -f web", "compose.yaml"),
+        ("true python3 -m podman_compose up", "compose.yaml"),
+        ("DC=docker-compose; true $DC up", "compose.yaml"),
+        ("true docker compose -p shop $FLAGS \\\n-f prod.yaml up", "prod.yaml"),
+    ],
+)
+def test_a_compose_file_that_others_can_write_is_found_among_other_commands(host, script, file):
+    Path(file).touch()
+    Path(file).chmod(0o666)
+    table = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"'
+    Path("caveau.toml").write_text(f"command = {json.dumps(['sh', '-c', script])}\n{table}")
+    assert f"chmod go-w {Path(file).absolute()}" in host.sync("add", code=2)
