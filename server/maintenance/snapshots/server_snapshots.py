@@ -124,6 +124,7 @@ class ServerSnapshots:
             if barrier.health.has("entry", key):  # such a snapshot could never be unsealed
                 raise CorruptEntry(key)
         file = store.data_file() if isinstance(store, HasDataFile) else None
+        active_key, seal_sums = barrier.keyring.active_term.key, _sums_sealer(barrier)
         rows = await self._open_rows()
 
         def verify() -> tuple[Survey, bool, dict[str, int]]:
@@ -140,8 +141,11 @@ class ServerSnapshots:
         except BaseException:
             asyncio.get_running_loop().run_in_executor(None, rows.close)
             raise
-        if (contents.damaged or damaged_pages) and isinstance(store, HasDataFile) and store.data_file() != file:
-            await asyncio.to_thread(rows.close)  # the store has healed itself
+        is_healed = isinstance(store, HasDataFile) and store.data_file() != file
+        # A restore replaces the data and then the keys, so intact rows may have been checked with the wrong keys.
+        has_other_keys = self._is_sealed() or barrier.keyring.active_term.key != active_key
+        if (contents.damaged or damaged_pages) and (is_healed or has_other_keys):
+            await asyncio.to_thread(rows.close)
             return await self.save()
         meta: dict[str, Any] = {
             "time": rfc3339(seal.clock.time()),
@@ -157,7 +161,7 @@ class ServerSnapshots:
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
             _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))
-        return meta, _stream_archive(rows, contents, meta, lambda sums: barrier.encrypt(SUMS_KEY, sums))
+        return meta, _stream_archive(rows, contents, meta, seal_sums)
 
     async def _open_rows(self) -> StoredRows:
         """Open the current state, which the caller must close.
@@ -377,6 +381,18 @@ class ServerSnapshots:
         elif not (isinstance(peer, tuple) and peer[0] in _LOCAL_ADDRESSES):
             # The server would unseal any old snapshot, with the passwords and tokens that have been revoked since.
             raise PermissionDenied(hint="this pod accepts a snapshot only through kubectl exec or kubectl port-forward")
+
+
+def _sums_sealer(barrier: Barrier) -> Callable[[bytes], bytes]:
+    """Return a function that encrypts a snapshot's checksums, and raises StoreError if the present keys are gone."""
+    probe = barrier.encrypt(SUMS_KEY, b"")
+
+    def seal_sums(sums: bytes) -> bytes:
+        if decrypt_intact(barrier.decrypt, SUMS_KEY, probe) is None:
+            raise StoreError("a restore has replaced the encryption keys during the snapshot: take it again")
+        return barrier.encrypt(SUMS_KEY, sums)
+
+    return seal_sums
 
 
 async def _check_seal(archive: Archive, can_unwrap: Callable[[bytes, bytes], Awaitable[bool]], message: str) -> None:

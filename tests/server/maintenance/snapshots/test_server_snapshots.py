@@ -33,6 +33,7 @@ from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.static import StaticSeal
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
+from caveau.tests.server.interleaving import run_after
 from caveau.tests.server.overhttp import serving
 
 from .snapshotting import KINDS, in_chunks, leftover_files, members, on_disk, put, restore, save, value
@@ -58,6 +59,26 @@ async def test_a_restore_returns_to_the_saved_data(server: Server, tmp_path: Pat
     await put(server, "new", "again")
     assert await value(server, "new") == "again"
     assert not await leftover_files(tmp_path)
+
+
+async def test_a_restore_during_a_snapshot_is_not_taken_for_damage(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    earlier = await save(server)
+    await server.call("update", "sys/rotate")
+    await put(server, "app", "under a key that the restore removes")
+    run_after(monkeypatch, server.core.snapshots, "_open_rows", lambda: restore(server, earlier))
+    await restore(server, await save(server))  # An incomplete snapshot would be rejected.
+
+
+async def test_a_download_fails_rather_than_end_with_the_keys_of_another_cluster(tmp_path: Path) -> None:
+    async with on_disk("sqlite", tmp_path / "a") as server, on_disk("sqlite", tmp_path / "b") as other:
+        download = (await server.call("read", "sys/storage/raft/snapshot")).stream
+        assert download is not None
+        await restore(server, await save(other), force=True)
+        await server.core.seal.barrier.unseal(other.core.seal.barrier.keyring.root_key)
+        with pytest.raises(StoreError, match="take it again"):
+            _ = [chunk async for chunk in download]
 
 
 async def test_after_a_restore_the_namespace_of_a_request_is_never_ignored(server: Server) -> None:
