@@ -389,14 +389,12 @@ class Schedules:
             await self._save_ledgers()
             with store.taking_snapshot() if isinstance(store, RetainsLog) else contextlib.nullcontext():
                 stored, incomplete = await self._save_despite_rekeys(destination, name)
-        except NameTaken:
-            if is_new:
-                self.retention.forget(schedule, name)
-            raise
         except Exception:
-            # An upload can arrive although it has failed, but a long outage must not fill the ledger.
+            # A name that was never sent may be another server's. An upload can arrive although it has failed, but a
+            # long outage must not fill the ledger.
+            is_unused = is_new and destination.url(name) not in self._recent_urls
             status = self.statuses.get(schedule.name, Status())
-            if status.errors + status.latest_errors > _MAX_RECORDED_FAILURES:
+            if is_unused or status.errors + status.latest_errors > _MAX_RECORDED_FAILURES:
                 self.retention.forget(schedule, name)
             raise
         finally:

@@ -4,6 +4,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
+from caveau.framework.errors import StoreError
 from caveau.tests.server.interleaving import run_after
 
 from .bucket import serving_bucket
@@ -43,6 +44,19 @@ async def test_a_file_that_appears_during_a_snapshot_is_neither_replaced_nor_pru
         assert "belongs to another server" in await error_after(slow, 0)
         assert not await error_after(slow, 600)
         assert [await asyncio.to_thread(file.read_bytes)] == stored
+
+
+async def test_the_name_of_a_snapshot_that_was_never_sent_is_not_pruned(tmp_path, monkeypatch):
+    async with serving_bucket() as bucket, scheduled(tmp_path, in_bucket(bucket, path_prefix="", retain=1)) as server:
+
+        async def fail():
+            raise StoreError("the disk is full")
+
+        bucket.readable, bucket.objects[NAME] = False, b"theirs"
+        run_after(monkeypatch, server.core.snapshots, "save", fail)
+        assert "the disk is full" in await error_after(server, 0)
+        assert not await error_after(server, 600)
+        assert NAME in bucket.objects
 
 
 async def test_a_file_that_another_server_is_still_writing_is_left_alone(tmp_path):
