@@ -124,9 +124,10 @@ class Mount(NamedTuple):
 def _take_over(directory: int, user: pwd.struct_passwd, cluster_id: str) -> None:
     """Give the service its cluster's snapshots, which may have the user ID of an earlier machine, and their directory.
 
-    A directory with other snapshots keeps its owner, who may still use it, and is shared through its group.
+    A directory with other snapshots, or with subdirectories for them, keeps its owner, who may still use it. It is
+    shared through its group.
     """
-    names = [name for name in os.listdir(directory) if name.endswith(".snap")]
+    names = [entry.name for entry in os.scandir(directory) if entry.name.endswith(".snap") or entry.is_dir()]
     own = [name for name in names if _read_cluster_id(directory, name) == cluster_id]
     status = os.fstat(directory)
     if own == names:

@@ -94,6 +94,12 @@ def test_only_this_servers_snapshots_change_their_owner(machine):
     assert machine.shell("cd /run/stick/caveau; find . -uid 4321").split() == [".", "./other.snap"]
 
 
+def test_a_server_with_its_snapshots_in_a_subdirectory_can_still_reach_them(machine):
+    machine.shell("cd /run/stick/caveau; mkdir other; mv other.snap other; chown 4321:4321 . other; chmod 700 .")
+    machine.run("caveau", "setup", "-yes", "-backup-disk=/mnt/backup")
+    machine.run("setpriv", "--reuid=4321", "--regid=4321", "--clear-groups", "ls", "/run/stick/caveau/other")
+
+
 def test_a_full_disk_fails_the_setup_and_leaves_the_server_running(machine):
     machine.shell("mkdir /mnt/small; mount -t tmpfs -o size=4k none /mnt/small")
     with pytest.raises(RuntimeError, match=r"The backup on /mnt/small failed: .*does not fit"):
