@@ -176,7 +176,7 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
     """
     destination = Path(storage.options["path"])
     if not unfinished_restore.has_data(destination):  # an empty directory may be a link to another disk
-        destination = destination.resolve()
+        destination = _resolve_link(site, destination)
     work = destination.with_name(f"{destination.name}.restoring")
     if exists(destination) and not os.access(destination.parent, os.W_OK):
         work = site.state / work.name
@@ -200,6 +200,20 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
         yield NewData(data, destination, is_scheduled)
     finally:
         shutil.rmtree(work, ignore_errors=True)
+
+
+def _resolve_link(site: Site, path: Path) -> Path:
+    """Raises CommandError for a link with which the service's user could make root give it any directory."""
+    target = path.resolve()
+    if site.system and path.is_symlink():
+        target_owner = next(filter(exists, (target, *target.parents))).stat().st_uid
+        if path.lstat().st_uid not in (0, target_owner):
+            raise CommandError(
+                f"{path} is a link to {target}, and does not belong to root. If the data belongs there, run: sudo "
+                f"chown -h root {path}",
+                1,
+            )
+    return target
 
 
 def _give_to_service(site: Site, data: Path) -> None:

@@ -47,3 +47,20 @@ def test_edits_are_not_lost(home):
     kept = machine.run("grep", "-rl", "# my edit", "/etc/systemd/system", "/etc/profile.d", "/etc/caveau", check=False)
     with release.fixed():
         assert sorted(file.partition(".replaced-")[0] for file in kept.split()) == sorted(files)
+
+
+@pytest.mark.parametrize(("link_owner", "disk_owner"), [("root", "root"), ("caveau", "caveau"), ("caveau", "root")])
+def test_a_restore_follows_a_link_of_the_service_only_to_a_directory_of_the_service(home, link_owner, disk_owner):
+    release, machine, _ = home
+    command, disk = [CAVEAU] if release.is_current else released.command(released.V0_7), "/var/lib/caveau/disk"
+    script = f"""
+        systemctl stop caveau; rm -rf /var/lib/caveau/data {disk}; install -d -o {disk_owner} {disk}
+        ln -s {disk} /var/lib/caveau/data; chown -h {link_owner} /var/lib/caveau/data
+        ls /var/lib/caveau/snapshots/*.snap | tail -n 1"""
+    snapshot = machine.run("sh", "-ec", script).strip()
+    machine.run(*command, "setup", "-yes", f"-restore={snapshot}", check=link_owner == disk_owner)
+    if link_owner == disk_owner:
+        assert "node-id" in machine.run("ls", disk)
+    else:
+        with release.fixed():
+            assert machine.run("stat", "-c", "%U", disk).strip() == "root"
