@@ -32,7 +32,10 @@ find "$installed/apprise" -name '*.pyc' -delete
 # Preserve symlinks such as /lib -> /usr/lib.
 mkdir -p "$target"
 for folder in /bin /sbin /lib /lib64; do
-    [ ! -L "$folder" ] || cp -a "$folder" "$target"
+    if [ -L "$folder" ]; then
+        cp -a "$folder" "$target"
+        mkdir -p "$target$(readlink -f "$folder")" # With --init, Docker mounts a file in /sbin.
+    fi
 done
 take() { # preserves symlinks, and also copies their targets
     for file in "$@"; do
