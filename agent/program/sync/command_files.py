@@ -17,6 +17,7 @@ from .trust import require_trusted
 
 _SCRIPT_SUFFIXES = (".sh", ".py")
 _COMPOSE_PROGRAM = re.compile(r"(.*[/=])?((docker|podman)[-_ ])?compose")
+_COMPOSE_SWITCHES = ("--all-resources", "--compatibility", "--dry-run", "--no-ansi", "--verbose")  # take no value
 
 
 class ComposeInputs(NamedTuple):
@@ -71,7 +72,7 @@ def require_trusted_commands(project: Project) -> None:
 
 def _compose_calls(command: Sequence[str]) -> list[list[str]]:
     """Return each call up to its subcommand, after which ``-f`` has other meanings, as in ``rm -f``."""
-    words = _shell_words(command)
+    words = [word for word in _shell_words(command) if word not in _COMPOSE_SWITCHES]
     return [
         [word for _, word in takewhile(_precedes_subcommand, pairwise(["-", *words[start:]]))]
         for start, program in enumerate(words)
@@ -93,9 +94,10 @@ def _shell_words(command: Sequence[str]) -> list[str]:
     words: list[str] = []
     for argument in command:
         # Unlike a shell, shlex keeps an escaped line break, and starts a comment within a word, as in a URL.
-        text = re.sub(r"(?<=[^\s;&|(\\])#", r"\\#", argument.replace("\\\n", ""))
+        # NUL stands in for such a "#", because a backslash would remain between quotes.
+        text = re.sub(r"(?<=[^\s;&|(])#", "\0", argument.replace("\\\n", ""))
         lexer = shlex.shlex(text, posix=True, punctuation_chars=True)
         lexer.whitespace_split = True
         with suppress(ValueError):  # With an open quote, it is not meant for a shell.
-            words.extend(lexer)
+            words.extend(word.replace("\0", "#") for word in lexer)
     return words

@@ -215,6 +215,8 @@ def test_nothing_is_written_to_an_empty_mount_point(host, script):
         ("(rm -f pid); true docker compose up", "compose.yaml"),
         ("echo $#; true docker compose up", "compose.yaml"),
         ("true docker compose rm -f web", "compose.yaml"),
+        ("true docker compose --compatibility up -d\nrm -f pid", "compose.yaml"),
+        ("true docker compose -f 'prod#1.yaml' up", "prod#1.yaml"),
         ("true python3 -m podman_compose up", "compose.yaml"),
         ("DC=docker-compose; true $DC up", "compose.yaml"),
         ("true docker compose -p shop $FLAGS \\\n-f prod.yaml up", "prod.yaml"),
@@ -225,4 +227,4 @@ def test_a_compose_file_that_others_can_write_is_found_among_other_commands(host
     Path(file).chmod(0o666)
     table = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"'
     Path("caveau.toml").write_text(f"command = {json.dumps(['sh', '-c', script])}\n{table}")
-    assert f"chmod go-w {Path(file).absolute()}" in host.sync("add", code=2)
+    assert f"chmod go-w {shlex.quote(str(Path(file).absolute()))}" in host.sync("add", code=2)
