@@ -46,7 +46,7 @@ def _keep_if_foreign(path: Path, record: dict[str, str], new: bytes) -> None:
     if not is_own and content not in (b"", new):
         # systemd and the shell ignore this suffix. A script that repeats its edit before each setup leaves one copy.
         kept = Path(f"{path}.replaced-{digest[:8]}")
-        write_private(kept, content, path.stat().st_mode & 0o644)
+        write_private(kept, content)  # The original may be a link into a private directory.
         _report(path, kept)
 
 

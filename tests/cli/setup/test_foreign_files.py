@@ -69,6 +69,15 @@ def test_a_first_setup_keeps_the_owners_ca_file(site):
     assert kept_copies(site.config) == ["my CA"]
 
 
+def test_the_copy_of_a_file_in_a_private_directory_is_private(site, tmp_path):
+    (tmp_path / "pki").mkdir(mode=0o700)
+    site.ca_file.symlink_to(tmp_path / "pki/both.pem")
+    site.ca_file.write_text("my CA and its key")
+    site.ca_file.chmod(0o644)
+    own_files.write(site, site.ca_file, b"new")
+    assert [file.stat().st_mode & 0o777 for file in site.config.glob("*.replaced-*")] == [0o600]
+
+
 def test_a_restore_keeps_a_directory_that_it_has_not_created(site, tmp_path):
     (site.state / "data.restoring").mkdir(parents=True)
     (site.state / "data.restoring/notes").write_text("mine")
