@@ -207,13 +207,23 @@ def _resolve_link(site: Site, path: Path) -> Path:
     target = path.resolve()
     if site.system and path.is_symlink():
         target_owner = next(filter(exists, (target, *target.parents))).stat().st_uid
-        if path.lstat().st_uid not in (0, target_owner):
-            raise CommandError(
-                f"{path} is a link to {target}, and does not belong to root. If the data belongs there, run: sudo "
-                f"chown -h root {path}",
-                1,
-            )
+        for link in _links_to(path, set()):
+            if link.lstat().st_uid not in (0, target_owner):
+                raise CommandError(
+                    f"The link {link} would put the data in {target}, and does not belong to root. If the data belongs "
+                    f"there, run: sudo chown -h root {link}",
+                    1,
+                )
     return target
+
+
+def _links_to(path: Path, seen: set[Path]) -> Iterator[Path]:
+    """Yield each link that resolving ``path`` follows."""
+    for part in (path, *path.parents):
+        if part.is_symlink() and (link := part.parent.resolve() / part.name) not in seen:
+            seen.add(link)
+            yield link
+            yield from _links_to(link.parent / link.readlink(), seen)
 
 
 def _give_to_service(site: Site, data: Path) -> None:

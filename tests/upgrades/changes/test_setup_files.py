@@ -64,3 +64,16 @@ def test_a_restore_follows_a_link_of_the_service_only_to_a_directory_of_the_serv
     else:
         with release.fixed():
             assert machine.run("stat", "-c", "%U", disk).strip() == "root"
+
+
+def test_a_restore_does_not_follow_a_link_of_the_service_behind_one_of_root(home):
+    release, machine, _ = home
+    command = [CAVEAU] if release.is_current else released.command(released.V0_7)
+    script = """
+        systemctl stop caveau; cd /var/lib/caveau; rm -rf data disk; mkdir /srv/planted
+        ln -s disk/planted data; ln -s /srv disk; chown -h caveau disk
+        ls $PWD/snapshots/*.snap | tail -n 1"""
+    snapshot = machine.run("sh", "-ec", script).strip()
+    machine.run(*command, "setup", "-yes", f"-restore={snapshot}", check=False)
+    with release.fixed():
+        assert machine.run("stat", "-c", "%U", "/srv/planted").strip() == "root"
