@@ -10,7 +10,7 @@ import pwd
 import shutil
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import asynccontextmanager, contextmanager
+from contextlib import asynccontextmanager, contextmanager, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -204,6 +204,8 @@ def build_data(site: Site, storage: StorageConfig, snapshot: Path, key: str) -> 
 
 def _resolve_link(site: Site, path: Path) -> Path:
     """Raises CommandError for a link with which the service's user could make root give it any directory."""
+    with suppress(FileNotFoundError):
+        path.stat()  # For a loop, this raises OSError, whereas ``resolve`` raises RuntimeError.
     target = path.resolve()
     if site.system and path.is_symlink():
         target_owner = next(filter(exists, (target, *target.parents))).stat().st_uid

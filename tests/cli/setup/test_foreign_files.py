@@ -88,6 +88,14 @@ def test_a_restore_keeps_a_directory_that_it_has_not_created(site, tmp_path):
     assert [notes.read_text() for notes in site.state.glob("*/notes")] == ["mine"]
 
 
+def test_a_restore_reports_a_loop_of_links(site, tmp_path):
+    site.state.mkdir()
+    (site.state / "data").symlink_to("data")
+    storage = snapshot.find_storage(site)
+    with pytest.raises(OSError, match="symbolic links"), snapshot.build_data(site, storage, tmp_path, "ab" * 32):
+        pass
+
+
 @pytest.mark.parametrize("release", [*map(released.parameter, released.RELEASES)])
 def test_the_unit_of_an_earlier_release_is_replaced_without_a_copy(release, site, tmp_path):
     unit = shutil.copy(released.installed(release) / "caveau/systemd/caveau.service", tmp_path)
