@@ -8,7 +8,7 @@ from hmac import compare_digest
 
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ....framework.errors import StoreError
+from ....framework.errors import StoreError, existing
 from ....framework.storage import Physical, ReadView
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage.barrier import ROOT as ROOT_KEY_ENTRY
@@ -74,11 +74,16 @@ async def encrypt_for(archive: Archive, seal: SealCore, key: str, plaintext: byt
         # second is from the initialization, so its term is shared even if the histories have diverged since.
         for name in (ROOT_KEY_ENTRY, CLUSTER_KEY):
             if (entry := await state.get(name)) and decrypt_intact(barrier.decrypt, name, entry) is not None:
-                cipher = AESGCM(barrier.keyring.terms[int.from_bytes(entry[:4])].key)
-                return encrypt_entries(cipher, entry[:5], {key: plaintext})[key]
+                return encrypt_like(entry, barrier, key, plaintext)
         return None
     finally:
         await state.close()
+
+
+def encrypt_like(entry: bytes, barrier: Barrier, key: str, plaintext: bytes) -> bytes:
+    """Encrypt with the term of ``entry``, which the barrier must be able to decrypt, instead of the active term."""
+    cipher = AESGCM(barrier.keyring.terms[int.from_bytes(entry[:4])].key)
+    return existing(encrypt_entries(cipher, entry[:5], {key: plaintext})[key])
 
 
 async def _own_barrier(state: State, seal: SealCore) -> Barrier:

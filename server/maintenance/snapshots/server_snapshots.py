@@ -39,7 +39,7 @@ from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .comparison import LOCKDOWN, encrypt_for, undone_by
+from .comparison import LOCKDOWN, encrypt_for, encrypt_like, undone_by
 from .local_directories import directory_id
 from .restore_report import REPORT_KEY, RestoreReport
 
@@ -390,7 +390,7 @@ def _sums_sealer(barrier: Barrier) -> Callable[[bytes], bytes]:
     def seal_sums(sums: bytes) -> bytes:
         if decrypt_intact(barrier.decrypt, SUMS_KEY, probe) is None:
             raise StoreError("a restore has replaced the encryption keys during the snapshot: take it again")
-        return barrier.encrypt(SUMS_KEY, sums)
+        return encrypt_like(probe, barrier, SUMS_KEY, sums)  # the snapshot lacks the term of a later rotation
 
     return seal_sums
 

@@ -71,6 +71,14 @@ async def test_a_restore_during_a_snapshot_is_not_taken_for_damage(
     await restore(server, await save(server))  # An incomplete snapshot would be rejected.
 
 
+async def test_a_rotation_during_a_download_does_not_seal_it_with_a_key_that_it_lacks(server: Server) -> None:
+    download = (await server.call("read", "sys/storage/raft/snapshot")).stream
+    await server.call("update", "sys/rotate")
+    snapshot = b"".join([chunk async for chunk in download])
+    await restore(server, snapshot)
+    await restore(server, snapshot)  # The server has only the snapshot's keys now.
+
+
 async def test_a_download_fails_rather_than_end_with_the_keys_of_another_cluster(tmp_path: Path) -> None:
     async with on_disk("sqlite", tmp_path / "a") as server, on_disk("sqlite", tmp_path / "b") as other:
         download = (await server.call("read", "sys/storage/raft/snapshot")).stream
