@@ -119,8 +119,9 @@ class RequestForwarder:
             asyncio.get_running_loop().call_later(_RESET_GRACE_SECONDS, self._abort, self._busy.copy())
 
     def _close_idle(self) -> None:
-        while self._idle:
-            self._idle.pop().writer.transport.abort()
+        for connection in self._idle:
+            connection.writer.transport.abort()
+        self._idle.clear()  # only now, because Python warns about a writer that is dropped while it is open
 
     def _abort(self, connections: set[_Connection]) -> None:
         """Abort those of ``connections`` that still have a request in flight."""
