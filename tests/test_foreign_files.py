@@ -29,7 +29,10 @@ def test_a_key_in_the_place_of_a_cached_certificate_is_kept(tmp_path):
 def test_a_restore_does_not_delete_its_own_snapshot(tmp_path):
     (snapshot := tmp_path / "data.restoring" / "last.snap").parent.mkdir()
     snapshot.touch()
-    site, storage = SimpleNamespace(state=tmp_path), SimpleNamespace(options={"path": str(tmp_path / "data")})
+    site, storage = (
+        SimpleNamespace(state=tmp_path, system=False),
+        SimpleNamespace(options={"path": str(tmp_path / "data")}),
+    )
     with pytest.raises(CommandError, match="move the snapshot"), build_data(site, storage, snapshot, ""):
         pass
     assert snapshot.exists()
