@@ -89,10 +89,10 @@ class Home:
         assert result.returncode == 0, result.stderr
         return result.stdout
 
-    def call(self, path, body=None):
+    def call(self, path, body=None, method="GET"):
         """Send a request as another device in the household, which has its own copy of the CA's certificate."""
         with closing(HTTPSConnection("127.0.0.1", self._port, context=self._trust, timeout=60)) as connection:
-            method, content = ("GET", None) if body is None else ("POST", json.dumps(body))
+            method, content = (method, None) if body is None else ("POST", json.dumps(body))
             connection.request(method, f"/v1/{path}", content, {"X-Vault-Token": self._token})
             return json.loads(connection.getresponse().read() or "{}")
 
@@ -190,4 +190,8 @@ def test_the_advice_for_the_configuration_loses_no_write(home):
     home.setup(f"-restore={max(home.path.glob(f'{STATE}/snapshots/*.snap'))}")
     shutil.rmtree(data)
     old_data.rename(data)
+    kept = "sys/storage/raft/snapshot-auto/kept/daily"  # The restored server has taken a snapshot.
+    assert kept in home.complaints(kept)
+    with home.serving():
+        assert "errors" not in home.call(kept, method="DELETE")
     assert home.complaints() == ""
