@@ -59,7 +59,7 @@ def _report(path: Path, kept: Path) -> None:
 
 def _read_record(site: Site) -> dict[str, str]:
     """Return the digest of what the setup has last written to each path."""
-    with suppress(FileNotFoundError, ValueError):
+    with suppress(OSError, ValueError):  # Without the record, the setup only keeps more copies.
         if isinstance(record := json.loads((site.config / _RECORD_NAME).read_bytes()), dict):
             return record
     return {}

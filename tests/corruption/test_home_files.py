@@ -29,6 +29,7 @@ FILES = {
     f"{CONFIG}/unseal.key": (FLIPPED_BIT, "replace it with your saved copy of the key"),
     f"{CONFIG}/ca.pem": (TRUNCATED, 'delete it and run "caveau setup"'),
     f"{CONFIG}/notify.urls": (ZEROED_PAGE, "or the file that they name"),
+    f"{CONFIG}/setup-files.json": (TRUNCATED, WORKS),
     f"{STATE}/data/*.wal": (ZEROED_PAGE, WORKS),
     f"{STATE}/data/state-*.sqlite3": (ZEROED_PAGE, WORKS),
     f"{STATE}/data/certificates/*.pem": (FLIPPED_BIT, WORKS),
