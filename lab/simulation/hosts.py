@@ -244,7 +244,8 @@ class SimulatedHost:
         self._wires.leave(self._names.index(self._name))
         self.state.crash(power=False)
         for result in self._pending_calls:
-            result.set_exception(RuntimeError("the node process exited"))
+            if not result.done():  # A call stays listed until its caller has run again.
+                result.set_exception(RuntimeError("the node process exited"))
 
     def cut_power(self) -> None:
         """Interrupt the killed node's flush at a random operation, and lose or tear what is not synced."""

@@ -17,9 +17,10 @@ from caveau.lab.simulation.world import simulate_run
 pytestmark = pytest.mark.heavy
 
 ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "60"))
+KILLED_AS_A_CALL_ENDS = 66025952
 
 
-@pytest.mark.parametrize("seed", range(ROUNDS))
+@pytest.mark.parametrize("seed", [*range(ROUNDS), KILLED_AS_A_CALL_ENDS])
 def test_random_experiments(seed):
     text = random_experiment(seed)
     assert simulate_run(parse_experiment(text), seed).violations == [], text
