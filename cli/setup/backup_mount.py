@@ -127,7 +127,8 @@ def _take_over(directory: int, user: pwd.struct_passwd, cluster_id: str) -> None
     A directory with other snapshots, or with subdirectories for them, keeps its owner, who may still use it. It is
     shared through its group.
     """
-    names = [entry.name for entry in os.scandir(directory) if entry.name.endswith(".snap") or entry.is_dir()]
+    entries = os.scandir(directory)
+    names = [entry.name for entry in entries if entry.name.endswith(".snap") or entry.is_dir(follow_symlinks=True)]
     own = [name for name in names if _read_cluster_id(directory, name) == cluster_id]
     status = os.fstat(directory)
     if own == names:
