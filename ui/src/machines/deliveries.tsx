@@ -55,6 +55,13 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
           )),
         ])}
       />
+      {host.projects.some(({ status }) => status === "current") ? (
+        <p class="quiet">
+          The status <code>current</code> means that the files match the secrets, that any command has succeeded, and
+          that the containers which had the earlier files are stopped or have the new ones. <code>caveau sync</code>{" "}
+          does not notice if you later start a container with another value, such as a variable from your shell.
+        </p>
+      ) : null}
       {host.projects
         .filter(({ failure }) => failure)
         .map((project) => (
