@@ -20,6 +20,7 @@ from ....framework.host.files import write_private
 from ..fields import unsafe_names
 from ..reading import canonical_path
 from .command_files import compose_files, require_trusted_commands
+from .compose import copies
 from .compose.client import Compose
 from .compose.model import services_of
 from .compose.proof import survey
@@ -30,7 +31,7 @@ from .plan import Change, plan
 from .processes import Processes
 from .project import FILE_NAME, Project, load_project, read_source
 from .rendering import parse_env
-from .state import Record, State, is_service_running
+from .state import Record, State, Update, is_service_running
 from .target import Target
 
 _FILE_FLAGS = ("file", "field", "template", "delimiters", "raw", "allow", "mode", "owner")
@@ -52,6 +53,8 @@ def add(run: Invocation) -> int:
                 text = _extended_text(directory, flags, run.args) if run.args else None
                 project = load_project(directory, text)
                 require_trusted_commands(project)
+                if not previous and project.compose and (removed := record.load_removed()):
+                    state = _with_earlier_notes(project, state, removed)
                 secrets = {path: syncer.source(machine).read(path, state) for path in project.secrets}
                 force_command = "" if flags.get_bool("force") else "this command with -force"
                 changes = plan(project, state, syncer.source(machine), secrets, force_command)
@@ -63,16 +66,49 @@ def add(run: Invocation) -> int:
                 mode = project_file.stat().st_mode & 0o777 if project_file.exists() else 0o644
                 write_private(project_file.resolve(), text.encode(), mode)
             deliver(project, state._replace(machine=machine), secrets, changes, syncer.processes)
+            record.removed_path.unlink(missing_ok=True)
+        _warn_about_copies(project, changes)
         if previous not in ("", machine):
             syncer.source(previous).report(syncer.states())
         if not syncer.run_pass([record]):
-            raise CommandError("The project was added and its files are in place, but it is not current yet.")
+            raise CommandError(
+                "The project was added and its files are in place, but it is not current yet. Correct the problem "
+                "above, and then run: caveau sync"
+            )
         names = ", ".join(file.path for file in project.files)
         run.echo(f"Success! Caveau manages {names}. {FILE_NAME} has no secrets, so you can commit it.")
         _describe_updates(project, record.load())
     if not is_service_running():
         run.echo("To keep the files current, run this once on this host: caveau sync install")
     return 0
+
+
+def _with_earlier_notes(project: Project, state: State, removed: State) -> State:
+    """Removing and adding a project gives no container the new value, so continue the update that it interrupted.
+
+    Notes on containers from other directories are dropped. This is how an owner says that those are unrelated.
+    """
+    compose, notes = _as_service(project), removed.notes
+    with suppress(ProjectError):
+        foreign = [container for container in compose.on_host() if not compose.is_local(container)]
+        notes = [note for note in notes if not any(container.matches(note) for container in foreign)]
+    return state._replace(
+        notes=notes,
+        is_command_due=removed.is_command_due,
+        update=Update(removed.update.paths, removed.update.variables),
+        retired=removed.retired,
+        added_names=removed.added_names,
+        start_times=removed.start_times,
+        started_since=removed.started_since,
+    )
+
+
+def _warn_about_copies(project: Project, changes: list[Change]) -> None:
+    if project.compose:
+        values = {pair for change in changes for pair in copies.secrets_in(change.file, change.new.data)}
+        with suppress(ProjectError):  # `_describe_updates` says that Compose does not work.
+            for warning in copies.describe_current(_as_service(project), values):
+                terminal.warn(warning)
 
 
 def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | None:

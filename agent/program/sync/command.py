@@ -68,9 +68,11 @@ def remove(run: Invocation) -> int:
                 state = record.load()
                 if os.path.isdir(state.directory):
                     finish(state)
-                record.delete()
+                record.delete(keeps_notes=bool(state.notes or state.update.paths))
             run.echo(f"Success! Caveau no longer manages {state.directory}. Its files stay as they are.")
-            if state.is_command_due:
+            if state.failure == "restart":
+                terminal.warn(f"Its containers do not have the last change yet. {state.message}")
+            elif state.is_command_due:
                 terminal.warn("Its command has not succeeded since the last change, so restart the service yourself.")
             if not syncer.source(state.machine).report(syncer.states()):
                 terminal.warn("The server could not be told, and may still list the project.")
@@ -103,6 +105,11 @@ def _handler(work: Callable[[Invocation], int], *, only_reads: bool = False) -> 
     return handle
 
 
+_PROMISE = (
+    '"current" means that the files match the secrets, that any command has succeeded, and that the containers which\n'
+    "had the earlier files are stopped or have the new ones. sync does not notice if you later start a container with\n"
+    "another value, such as a variable from your shell."
+)
 _ANY = Arity(0, None)
 _ADD = Command(
     "add", _handler(add),
@@ -135,7 +142,7 @@ SYNC = Command(
     "    $ caveau sync add secret/nas/immich    # once in each project's directory\n"
     "    $ caveau sync install                  # once on the host\n\n"
     "Without a subcommand, it makes one pass over all projects, or over those in the given directories, and exits\n"
-    "with 2 if any is not current.",
+    "with 2 if any is not current.\n\n" + _PROMISE,
     usage="[options] [DIRECTORY...]", arity=_ANY, http=False, mixes_flags=True,
     flags=(
         Flag("force", "bool", "Replace edited files, and accept older secrets and removed fields. Needs DIRECTORY."),
@@ -159,7 +166,7 @@ SYNC = Command(
         ),
         Command(
             "status", _handler(status, only_reads=True),
-            "Shows the result of each project's last check, and exits with 2 if any is not current.",
+            "Shows the result of each project's last check, and exits with 2 if any is not current.\n\n" + _PROMISE,
             summary="Show which projects are current", http=False, formats=True,
         ),
         Command(

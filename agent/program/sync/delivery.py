@@ -18,6 +18,7 @@ from typing import NamedTuple
 
 from ....cli import dotenv, terminal
 from .command_files import compose_inputs, require_trusted_commands
+from .compose import copies
 from .compose.client import Compose
 from .compose.model import Model, real_paths
 from .compose.notes import note_holders
@@ -43,6 +44,8 @@ class _Replacement(NamedTuple):
     has_old_files: bool
     old_values: Mapping[str, str]
     new_digests: set[str]
+    old_secrets: copies.Values
+    new_secrets: copies.Values
 
 
 def deliver(
@@ -59,10 +62,14 @@ def deliver(
             has_old_files=all(change.replaces_delivered for change in news),
             old_values={name: value for change in news for name, value in change.old_values.items()},
             new_digests={each for change in news for each in (change.baseline.variables or {}).values()},
+            old_secrets={pair for each in news if each.old for pair in copies.secrets_in(each.file, each.old.data)},
+            new_secrets={pair for each in changes for pair in copies.secrets_in(each.file, each.new.data)},
         )
+        added_names = _added_names(state, news)
         _prove_for_sharers(record, replacement, processes)
         state = _with_proof(project, state, replacement, processes)
-        state = state._replace(update=state.update._replace(paths=sorted(paths), variables=sorted(names)))
+        update = state.update._replace(paths=sorted(paths), variables=sorted(names))
+        state = state._replace(update=update, added_names=added_names, started_since=())
     baselines = {
         each.file.path: state.baselines.get(each.file.path) if each in writes else each.baseline for each in changes
     }
@@ -176,6 +183,14 @@ def announce(directory: Path | str, text: str) -> None:
         print(f"{directory}: {text}", flush=True)
 
 
+def _added_names(state: State, news: Sequence[Change]) -> list[str]:
+    names = set(state.added_names if state.notes or state.is_command_due else ())
+    for change in news:
+        last = state.files.get(change.file.path)
+        names |= set(change.delivered.names).difference(last.names if last else ())
+    return sorted(names)
+
+
 def _retired(state: State, change: Change) -> list[str]:
     path = change.file.path
     before = (state.baselines[path].variables if path in state.baselines else None) or {}
@@ -191,11 +206,12 @@ def _with_proof(project: Project, state: State, replacement: _Replacement, proce
     compose = Compose(project, processes, environment_without(state.names))
     result = Survey([], Model({}), [], set(), set(), {})
     notes = [note for note in state.notes if note.value not in replacement.new_digests]  # after a rollback
+    noted = state._replace(notes=notes)
     with suppress(ProjectError):
         result = survey(compose, state)
-        notes += note_holders(compose, result, replacement.contents, replacement.old_values)
+        noted = note_holders(compose, noted, result, replacement.contents, replacement.old_values)
     proof = prove(compose, state, result, replacement.contents, has_old_files=replacement.has_old_files)
-    return state._replace(proof=proof, notes=notes)
+    return copies.with_replaced(noted._replace(proof=proof), replacement.old_secrets, replacement.new_secrets)
 
 
 def _prove_for_sharers(own: Record, replacement: _Replacement, processes: Processes) -> None:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ....cli import dotenv
@@ -64,6 +64,23 @@ def plan(
     return changes
 
 
+def with_reverted(project: Project, state: State, contents: Sequence[Content | None]) -> State:
+    """Record the files that need a repair. This precedes the plan, which an objection or an outage can prevent."""
+    reverted = dict(state.reverted)
+    for file, content in zip(project.files, contents, strict=True):
+        last = state.files.get(file.path)
+        if not (content and last) or last.content == digest(content.data):
+            continue
+        if not file.is_env:  # Any edit counts, because no digest shows an old password within other text.
+            reverted[file.path] = []
+        elif isinstance(values := values_of(file, content.data), dict):
+            retired = state.retired.get(file.path, ())
+            if names := {name for name, value in digests_of(values).items() if value in retired and name in last.names}:
+                reverted[file.path] = sorted(names.union(reverted.get(file.path, ())))
+    # A repair restores the file of the last delivery, whose fingerprint would let the next pass skip the plan.
+    return state if reverted == state.reverted else state._replace(reverted=reverted, fingerprint="")
+
+
 def _plan_file(
     project: Project, state: State, file: File, source: Source, secrets: Mapping[str, Fetched], *, force: bool
 ) -> Change:
@@ -103,13 +120,20 @@ def _plan_file(
     )
     local_digests = digests_of(draft.local)
     rotated = differing(draft.base, digests_of(draft.remote))
+    reverted = [name for name in baseline.edits if local_digests.get(name) in state.retired.get(file.path, ())]
+    # A service may have been started while the file had an old value, so its repair is a change like any other.
+    repaired = set(state.reverted.get(file.path, ())).difference(reverted)
+    is_repaired = bool(repaired) if file.is_env else file.path in state.reverted
+    is_rewritten = new != old if old else last is None  # Putting a deleted file back changes nothing.
     return Change(
         file, old, new, Delivered(digest(new.data), draft.values, inputs, sorted(draft.remote)), baseline,
-        is_news=has_new_values or (new != old if old else last is None),  # Putting a deleted file back is none.
-        changed_names=rotated | rewritten,
-        replaces_delivered=old is not None and old.data != new.data and rotated == rewritten and not objection,
+        is_news=has_new_values or is_rewritten or is_repaired,
+        changed_names=rotated | rewritten | repaired,
+        replaces_delivered=(
+            old is not None and old.data != new.data and rotated == rewritten and not (objection or is_repaired)
+        ),
         objection=objection,
-        reverted=[name for name in baseline.edits if local_digests.get(name) in state.retired.get(file.path, ())],
+        reverted=reverted,
         old_values={name: value for name, value in draft.local.items() if name in rewritten and value},
     )  # fmt: skip
 

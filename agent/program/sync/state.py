@@ -95,7 +95,18 @@ class Update(NamedTuple):
         return bool(self.paths or (self.outdated and not notes))
 
 
+class Copy(NamedTuple):
+    """A secret's value that may be written out in a Compose file. ``value`` is the digest of the variable."""
+
+    name: str
+    value: str
+    length: int
+    places: Sequence[str] = ()  # each a phrase that names a service and its variables
+
+
 class State(NamedTuple):
+    """Release 0.9.0 ignores unknown fields here, but cannot load them in any of the records above."""
+
     directory: str
     machine: str
     versions: dict[str, Version]
@@ -115,8 +126,19 @@ class State(NamedTuple):
     permissions: Mapping[str, str] = {}  # each file's `Content.permissions` at the last delivery
     notes: Sequence[Note] = ()
     retired: Mapping[str, list[str]] = {}  # the digests of the variables that each env file had in earlier deliveries
-    reverted: Mapping[str, list[str]] = {}  # the names of those that an edit has brought back
+    # The files that await a repair: env files with the names of retired variables, and other files with any edit.
+    reverted: Mapping[str, list[str]] = {}
     diagnosis: Diagnosis | None = None  # of the last error, so it is outdated once ``failure`` has changed
+    added_names: Sequence[str] = ()  # the variables that deliveries have added, and that a noted container may lack
+    # By ID, the start time of each container whose forced note ends at its next start. It is "" until it has been read.
+    start_times: Mapping[str, str] = {}
+    started_since: Sequence[str] = ()  # the keys of the notes on containers that were created after the last change
+    copies: Sequence[Copy] = ()
+    copies_basis: str = ""  # the digest of the Compose files in which the copies were last searched
+
+    @property
+    def retired_values(self) -> set[str]:
+        return {value for values in self.retired.values() for value in values}
 
     @property
     def names(self) -> set[str]:
@@ -200,23 +222,27 @@ class Record(NamedTuple):
 
     def load(self) -> State:
         """Raises ProjectError if the file is damaged."""
+        return self._load(self.path)
+
+    def _load(self, file: Path) -> State:
         try:
-            stored = json.loads(self.path.read_bytes())
+            stored = json.loads(file.read_bytes())
             state = State(**{name: stored[name] for name in State._fields if name in stored})
             state = state._replace(
                 versions={path: Version(*version) for path, version in state.versions.items()},
-                files={path: Delivered(*file) for path, file in state.files.items()},
+                files={path: Delivered(*each) for path, each in state.files.items()},
                 baselines={path: Baseline(*each) for path, each in state.baselines.items()},
                 staged_baselines={path: Baseline(*each) for path, each in state.staged_baselines.items()},
                 directories={path: Directory(*each) for path, each in state.directories.items()},
                 proof=Proof(*state.proof),
                 update=Update(*state.update),
                 notes=[Note(*note) for note in state.notes],
+                copies=[Copy(*copy) for copy in state.copies],
                 diagnosis=state.diagnosis and Diagnosis(*state.diagnosis),
             )
         except (ValueError, TypeError, KeyError, AttributeError):
             advice = 'Delete it, and run "caveau sync add" in the project that "caveau sync status" does not list.'
-            raise ProjectError("other", f"{self.path} is damaged. {advice}") from None
+            raise ProjectError("other", f"{file} is damaged. {advice}") from None
         if state.is_command_due and "update" not in stored:
             return state._replace(update=Update(list(state.files), sorted(state.names), starts_created=True))
         return state
@@ -250,7 +276,22 @@ class Record(NamedTuple):
         write_private(copy, content)
         return copy
 
-    def delete(self) -> None:
-        for file in (*state_directory().glob(f"{self.name}.*.old"), self.path):
+    @property
+    def removed_path(self) -> Path:
+        """The state of a removed project whose containers still had an old value."""
+        return self.path.with_suffix(".removed")
+
+    def load_removed(self) -> State | None:
+        with suppress(FileNotFoundError, ProjectError):
+            return self._load(self.removed_path)
+        return None
+
+    def delete(self, *, keeps_notes: bool) -> None:
+        for file in state_directory().glob(f"{self.name}.*.old"):
             file.unlink()
+        if keeps_notes:
+            self.path.replace(self.removed_path)
+        else:
+            self.removed_path.unlink(missing_ok=True)
+            self.path.unlink()
         sync_path(state_directory())

@@ -8,6 +8,7 @@ from typing import Any
 from ....cli import terminal
 from ....cli.durations import format_compact
 from ....cli.invocation import Invocation
+from .compose.copies import describe_old
 from .decisions import describe_problem
 from .errors import ProjectError
 from .rendering import describe_edits
@@ -44,6 +45,7 @@ def _describe(record: Record) -> dict[str, Any]:
         state = state._replace(failure="write", message=f"Cannot write {record.path}. The disk may be full.")
     conditions = {"offline": bool(state.outage), "pending": state.is_command_due, "stale": age > _STALE_SECONDS}
     notes = [describe_problem(state), *(describe_edits(*entry) for entry in state.edited_files.items())]
+    notes += describe_old(state.copies)
     return {
         "directory": state.directory,
         "status": state.failure or next((name for name, holds in conditions.items() if holds), "current"),

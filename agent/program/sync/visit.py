@@ -19,15 +19,16 @@ from ....cli import terminal
 from ...errors import format_error
 from . import decisions
 from .command_files import require_trusted_commands
+from .compose import copies
 from .compose.advice import out_of_reach
 from .compose.client import Compose
 from .compose.model import Container
-from .compose.notes import note_successors, remaining, stale_in_use
+from .compose.notes import note_successors, remaining, stale_in_use, without_restarted
 from .compose.update import update_containers
 from .decisions import Memory, Outcome, Retry
 from .delivery import announce, deliver, directories_of, discard_staged, finish
 from .errors import Outage, ProjectError
-from .plan import plan
+from .plan import plan, with_reverted
 from .processes import Processes, environment_without
 from .project import FILE_NAME, Project, load_project
 from .source import Source
@@ -57,7 +58,7 @@ class Visitor:
     def visit(self, sources: Callable[[str], Source], listings: Listings, *, force: bool) -> None:
         """Deliver the files, and start the commands if they are due. The visitor must not be busy."""
         self._outcome = Outcome()
-        if self._run_stage(lambda _: self._deliver(sources(self._state.machine), force), is_last=False):
+        if self._run_stage(lambda _: self._update_files(sources(self._state.machine), force), is_last=False):
             commands = partial(self._run_commands, listings=listings)
             self._thread = Thread(target=lambda: self._run_stage(commands, is_last=True), daemon=True)
             self._thread.start()
@@ -83,13 +84,36 @@ class Visitor:
             self._log(record.path.parent, format_error(error))
         return False
 
+    def _update_files(self, source: Source, force: bool) -> None:
+        with self._recording_errors():
+            self._deliver(source, force)
+        if self._state.copies:
+            with suppress(OSError, ProjectError):  # A warning must not change the status.
+                self._review_copies()
+
+    def _review_copies(self) -> None:
+        project = load_project(Path(self._state.directory))
+        if not project.compose:
+            self._state = self._state._replace(copies=())
+            return
+        require_trusted_commands(project)
+        known = copies.describe_old(self._state.copies)
+        compose = Compose(project, self._processes, environment_without(self._state.names))
+        self._state = copies.reviewed(compose, self._state)
+        for warning in copies.describe_old(self._state.copies):
+            if warning not in known:
+                terminal.warn(f"{project.directory}: {warning}")
+
     def _deliver(self, source: Source, force: bool) -> None:
         self._state = finish(self._state)
         project = load_project(Path(self._state.directory))
         state = self._state._replace(has_command=bool(project.compose or project.command))
         state = state._replace(directories=directories_of(project, state))
         revisions = [source.revisions.get(path) for path in project.secrets]
-        fingerprint, now = _fingerprint(project, revisions, _read_files(project)), time.monotonic()
+        contents, now = _read_files(project), time.monotonic()
+        fingerprint = _fingerprint(project, revisions, contents)
+        if fingerprint != state.fingerprint:
+            state = with_reverted(project, state, contents)
         discard_staged(project)  # left by a crash before the commit
         # The report must also name the secrets that have not been delivered yet, to learn their revisions.
         delivered = {path: version for path, version in state.versions.items() if version.number}
@@ -120,7 +144,7 @@ class Visitor:
             self._state = self._record.load()  # A failure may come before or after the commit.
         written = _read_files(project)
         if [content and content.data for content in written] != [change.new.data for change in changes]:
-            raise ProjectError("edited", "A file was edited during the delivery.")
+            raise ProjectError("edited", "A file was edited during the delivery. To check it again, run: caveau sync")
         return written
 
     def _run_commands(self, held: int, listings: Listings) -> None:
@@ -133,8 +157,12 @@ class Visitor:
         require_trusted_commands(project)  # in every pass, so that a chmod need not wait for the next retry
         environment = environment_without(self._state.names)
         compose = Compose(project, self._processes, environment) if project.compose else None
-        stale = [] if self._state.is_command_due else self._find_stale(compose, listings)
-        if self._state.is_command_due or (compose and any(map(compose.is_local, stale))):
+        if self._state.is_command_due:
+            listings.clear()
+            self._restart_or_postpone(project, compose, held)
+            listings = {}  # Another project's thread may have listed the containers in the meantime.
+        stale = self._find_stale(compose, listings)
+        if compose and any(map(compose.is_local, stale)):
             listings.clear()
             self._restart_or_postpone(project, compose, held)
             stale = self._find_stale(compose, {})
@@ -152,8 +180,9 @@ class Visitor:
                 if any(note.value for note in self._state.notes):  # Only Docker's own client can have made such a note.
                     raise
                 containers = compose.containers()  # That client may be missing, or sudo may allow only Compose.
-        notes = [*self._state.notes, *note_successors(compose, self._state, containers)]
-        self._state = self._state._replace(notes=remaining(notes, containers))
+        state = note_successors(compose, self._state, containers)
+        state = state._replace(notes=remaining(state.notes, containers))
+        self._state = without_restarted(compose, state, [each for each in containers if each.is_active])
         return stale_in_use(self._state.notes, containers)
 
     def _restart_or_postpone(self, project: Project, compose: Compose | None, held: int) -> None:

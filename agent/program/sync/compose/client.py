@@ -14,7 +14,7 @@ from typing import Any
 from ..command_files import compose_inputs
 from ..errors import ProjectError
 from ..processes import Processes
-from ..project import Project
+from ..project import FILE_NAME, Project
 from .model import Container, Model, real_paths
 
 # With "--format json", Docker would also compute the size of each container.
@@ -66,11 +66,26 @@ class Compose:
     def settings_of(self, containers: Sequence[Container]) -> list[tuple[Container, list[str]]]:
         """Return each container's variables as NAME=VALUE, its arguments and its own labels, which contain secrets."""
         settings = []
-        for container, config in self._inspect(containers, ".Config") if self.program else ():
+        for container, config in self.configs_of(containers):
             labels = [text for name, text in (config.get("Labels") or {}).items() if not name.startswith("com.docker.")]
             words = (word for key in ("Env", "Entrypoint", "Cmd") for word in config.get(key) or ())
             settings.append((container, [*words, *labels]))
         return settings
+
+    def configs_of(self, containers: Sequence[Container]) -> list[tuple[Container, dict[str, Any]]]:
+        """Return Docker's ``Config`` of each container, which contains secrets."""
+        return self._inspect(containers, ".Config") if self.program else []
+
+    def image_config_of(self, container: Container) -> dict[str, Any]:
+        output = self._query(*self.docker, "image", "inspect", "--format={{json .Config}}", "--", container.image)[0]
+        try:
+            return json.loads(output) or {}
+        except ValueError:
+            raise _not_understood() from None
+
+    def start_times_of(self, containers: Sequence[Container]) -> dict[str, str]:
+        times = self._inspect(containers, ".State.StartedAt") if self.program else []
+        return {container.id: time for container, time in times}
 
     def is_local(self, container: Container) -> bool:
         return container.directory in real_paths([self.project.directory, self.inputs.directory])
@@ -82,10 +97,12 @@ class Compose:
         except ProjectError:  # A profile that is not in use may lack its env file.
             known = set(self._query(*command, "--services")[0].split()).intersection(services)
             output = self._query(*self.project.compose, "config", "--format", "json", "--", *sorted(known))[0]
-        with suppress(ValueError):
-            if isinstance(config := json.loads(output), dict):
-                return Model(config)
-        raise _not_understood()
+        return _parse_model(output)
+
+    def model_as_written(self) -> Model:
+        """Return the configuration without the values of variables and env files."""
+        options = "--profile", "*", "config", "--no-interpolate", "--format", "json"
+        return _parse_model(self._query(*self.project.compose, *options)[0])
 
     def kept_by_up(self, services: Collection[str], containers: Iterable[Container]) -> set[str]:
         """Return the IDs of the containers that ``up`` for these services would leave as they are."""
@@ -169,5 +186,16 @@ class Compose:
             raise ProjectError("command", f"{error} To see why, run: {shlex.join(words)}") from None
 
 
+def _parse_model(output: str) -> Model:
+    with suppress(ValueError):
+        if isinstance(config := json.loads(output), dict):
+            return Model(config)
+    raise _not_understood()
+
+
 def _not_understood() -> ProjectError:
-    return ProjectError("command", "The output is not that of Docker Compose 2.20 or newer. Use command instead.")
+    return ProjectError(
+        "command",
+        "Caveau does not understand the output of Compose, so it has recreated nothing. Install Docker Compose 2.20 or "
+        f"newer, or replace compose in {FILE_NAME} with a command that restarts the services.",
+    )

@@ -90,6 +90,9 @@ class Model(NamedTuple):
     def service(self, name: str) -> dict[str, Any]:
         return self.config.get("services", {}).get(name) or {}
 
+    def with_service(self, name: str, service: dict[str, Any]) -> Model:
+        return Model(self.config | {"services": self.config["services"] | {name: service}})
+
     def jobs_of(self, name: str) -> list[str]:
         """Return the services, such as migrations, that ``up`` runs to completion before it starts this one."""
         dependencies = self.service(name).get("depends_on", {})

@@ -5,17 +5,18 @@ from __future__ import annotations
 import os
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 
 from ..errors import ProjectError
 from ..project import FILE_NAME
 from ..state import Note, State, digest
 from .client import Compose
+from .copies import MIN_UNIQUE_LENGTH
 from .model import Container, real_paths, services_of
 from .proof import Survey, files_read, has_same_files
 
 _MIN_SEARCHED_LENGTH = 6  # A shorter value, such as "1", counts only as the value of its own variable.
-_MIN_UNIQUE_LENGTH = 16  # An old password such as "postgres" may remain as the name of a user.
 _ABSENCE_SECONDS = 3600  # An updater removes a container before it creates the copy.
 
 
@@ -48,14 +49,14 @@ def remaining(notes: Sequence[Note], containers: Sequence[Container]) -> list[No
 
 
 def note_holders(
-    compose: Compose, result: Survey, paths: Collection[Path], old_values: Mapping[str, str]
-) -> list[Note]:
+    compose: Compose, state: State, result: Survey, paths: Collection[Path], old_values: Mapping[str, str]
+) -> State:
     """Search the containers that the project's files do not describe, before these ``paths`` are replaced.
 
     Raises ProjectError.
     """
     unmatched = [each for each in result.containers if each.id not in result.matching and compose.is_local(each)]
-    outsiders, notes = _outsiders(compose, result), list[Note]()
+    outsiders, notes = _outsiders(compose, result), list(state.notes)
     for container, settings in compose.settings_of([*unmatched, *outsiders]) if old_values else ():
         for name, value in old_values.items():
             is_searchable = len(value) >= _MIN_SEARCHED_LENGTH
@@ -63,7 +64,7 @@ def note_holders(
                 notes.append(_note(container, by_hash=True)._replace(value=digest([name, value])))
     files = real_paths(paths)
     mounting = [each for each in outsiders if each.is_active and files & real_paths(filter(os.path.isabs, each.mounts))]
-    return notes + forced_notes(mounting)
+    return _with_mount_notes(state._replace(notes=notes), mounting)
 
 
 def note_missed_outsiders(compose: Compose, state: State, result: Survey) -> list[Note]:
@@ -76,22 +77,41 @@ def note_missed_outsiders(compose: Compose, state: State, result: Survey) -> lis
         return []
 
 
-def note_successors(compose: Compose, state: State, containers: Sequence[Container]) -> list[Note]:
+def note_successors(compose: Compose, state: State, containers: Sequence[Container]) -> State:
     """A manager has its own copy of the variables, so a redeployed stack may still have an old value.
 
     Raises ProjectError.
     """
     services = {(note.project, note.service) for note in state.notes if note.value}
     successors = [each for each in containers if (each.project, each.service) in services]
-    return _note_retired_values(compose, state, [each for each in successors if not notes_on(each, state.notes)])
+    notes = _note_retired_values(compose, state, [each for each in successors if not notes_on(each, state.notes)])
+    keys = sorted({*state.started_since, *(note.key for note in notes)})
+    return state._replace(notes=[*state.notes, *notes], started_since=keys)
+
+
+def without_restarted(compose: Compose, state: State, containers: Sequence[Container]) -> State:
+    """End the notes for mounted files on the containers that have started again, and so have mounted the new files.
+
+    The first call after a delivery reads the time to compare with. An earlier start may have mounted the old file.
+    """
+    times, restarted = dict(state.start_times), set[str]()
+    with suppress(ProjectError):  # Without Docker's own client, only a new container ends the note.
+        for key, started in compose.start_times_of([each for each in containers if each.id in times]).items():
+            if times[key] in ("", started):
+                times[key] = started
+            else:
+                restarted.add(key)
+    notes = [note for note in state.notes if not (note.is_forced and note.key in restarted)]
+    keys = {note.key for note in notes if note.is_forced}
+    return state._replace(notes=notes, start_times={key: started for key, started in times.items() if key in keys})
 
 
 def _note_retired_values(compose: Compose, state: State, containers: Sequence[Container]) -> list[Note]:
     """Only digests of the old values remain, so this finds whole values, and not one within a URL."""
-    retired, notes = {value for values in state.retired.values() for value in values}, list[Note]()
+    retired, notes = state.retired_values, list[Note]()
     for container, settings in compose.settings_of(containers) if retired else ():
         for name, _, value in (setting.partition("=") for setting in settings):
-            names = state.names if len(value) >= _MIN_UNIQUE_LENGTH else [name]
+            names = state.names if len(value) >= MIN_UNIQUE_LENGTH else [name]
             matches = retired.intersection(digest([each, value]) for each in names)
             notes += [_note(container, by_hash=True)._replace(value=match) for match in sorted(matches)]
     return notes
@@ -118,19 +138,21 @@ def _is_other_project(compose: Compose, container: Container) -> bool:
     return os.path.exists(theirs) and not os.path.samefile(theirs, compose.project.directory / FILE_NAME)
 
 
-def note_changes(compose: Compose, state: State, result: Survey) -> list[Note]:
+def note_changes(compose: Compose, state: State, result: Survey) -> State:
     """Translate the files that a delivery has changed into notes on the containers that predate it."""
     update, model, notes = state.update, result.model, list(state.notes)
+    forced, mounting = list[Container](), list[Container]()
     paths = [compose.project.directory / path for path in update.paths]
     env_files = real_paths(compose.project.directory / file.path for file in compose.project.files if file.is_env)
     read_by_compose = env_files & files_read(compose)
 
-    def is_forced(container: Container, before: Sequence[str]) -> bool:
-        """Return whether the container has a change that is not part of Compose's hash."""
+    def has_copied_change(container: Container, before: Sequence[str]) -> bool:
+        """Compose copies some secrets into a container when it creates it. Its hash does not cover them."""
         if before and model.config and before[1] != model.digests(container.service)[1]:
             return True
-        if model.has_secret_of(container.service, update.variables):
-            return True
+        return model.has_secret_of(container.service, update.variables)
+
+    def mounts_change(container: Container) -> bool:
         if not (container.is_active or model.waiters_of(container.service)):
             return False  # Its next start mounts the new file.
         return any(
@@ -143,17 +165,20 @@ def note_changes(compose: Compose, state: State, result: Survey) -> list[Note]:
             continue  # Release 0.8.0 has begun this update, and has already replaced the container.
         before = state.proof.digests.get(container.id, [])
         has_origin = any(note.origin for note in notes_on(container, notes))
-        if container.id in update.forced or is_forced(container, before):
-            notes.append(_note(container, by_hash=False)._replace(is_forced=True))
+        was_forced = container.id in update.forced and container.id not in state.start_times
+        if was_forced or has_copied_change(container, before):
+            forced.append(container)
+        elif mounts_change(container):
+            mounting.append(container)
         if not (before and model.config) or _may_use_change(compose, container, paths, update.variables):
             notes.append(_note(container, by_hash=False))  # Only a new container is known to have the change.
         elif before[0] != model.digests(container.service)[0] and not has_origin:
             notes.append(_note(container, by_hash=True)._replace(origin=before[0]))
     for job in set(model.services) - set(services_of(result.containers)):  # "docker container prune" removes jobs.
-        before = state.proof.digests.get(job, [])
-        if before and (before != model.digests(job) or is_forced(Container.absent(job), before)):
-            notes.extend(forced_notes(each for each in result.wanted if each.service in model.waiters_of(job)))
-    return notes
+        before, absent = state.proof.digests.get(job, []), Container.absent(job)
+        if before and (before != model.digests(job) or has_copied_change(absent, before) or mounts_change(absent)):
+            forced.extend(each for each in result.wanted if each.service in model.waiters_of(job))
+    return with_forced_notes(_with_mount_notes(state._replace(notes=notes), mounting), forced)
 
 
 def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path], variables: Sequence[str]) -> bool:
@@ -169,21 +194,22 @@ def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path
     return any(word in text for text in texts for word in (*variables, *(path.name for path in paths)))
 
 
-def reviewed(compose: Compose, notes: Sequence[Note], result: Survey) -> list[Note]:
+def reviewed(compose: Compose, state: State, result: Survey) -> State:
     """Drop the notes that a rollback has ended, add the services that wait for a noted job, and record the proofs."""
-    model, own = result.model, list(filter(compose.is_local, result.containers))
+    model, own, notes = result.model, list(filter(compose.is_local, result.containers)), state.notes
     for container in own:
         ended = [note for note in notes_on(container, notes) if _has_ended(note, container, result)]
         notes = [note for note in notes if note not in ended]
     waiters = {name for each in own if notes_on(each, notes) for name in model.waiters_of(each.service)}
-    notes = [*notes, *forced_notes(each for each in result.wanted if each in own and each.service in waiters)]
+    waiting = [each for each in result.wanted if each in own and each.service in waiters]
+    state = with_forced_notes(state._replace(notes=notes), waiting)
     by_identity: dict[tuple[object, ...], Note] = {}
-    for note in notes:
+    for note in state.notes:
         if model.config and (noted := next((each for each in own if each.matches(note)), None)):
             target = model.target(noted.service) if noted.id in result.proven else note.target
             note = note._replace(target=target, waiters=model.waiters_of(noted.service))
         by_identity.setdefault((note.project, note.service, note.key, note.is_forced, note.origin, note.value), note)
-    return list(by_identity.values())
+    return state._replace(notes=list(by_identity.values()))
 
 
 def _has_ended(note: Note, container: Container, result: Survey) -> bool:
@@ -191,7 +217,21 @@ def _has_ended(note: Note, container: Container, result: Survey) -> bool:
     return not note.is_forced and (container.id in result.matching or is_rolled_back)
 
 
-def forced_notes(containers: Iterable[Container]) -> list[Note]:
+def with_forced_notes(state: State, containers: Sequence[Container]) -> State:
+    """Note containers that must be replaced, because a restart would not give them the change."""
+    ids = {container.id for container in containers}
+    times = {key: started for key, started in state.start_times.items() if key not in ids}
+    return state._replace(notes=[*state.notes, *_forced_notes(containers)], start_times=times)
+
+
+def _with_mount_notes(state: State, containers: Sequence[Container]) -> State:
+    """Note containers that have mounted a replaced file. A restart ends that, unless they must be replaced anyway."""
+    lasting = {note.key for note in state.notes if note.is_forced} - state.start_times.keys()
+    times = {**state.start_times, **{each.id: "" for each in containers if each.id not in lasting}}
+    return state._replace(notes=[*state.notes, *_forced_notes(containers)], start_times=times)
+
+
+def _forced_notes(containers: Iterable[Container]) -> list[Note]:
     return [_note(container, by_hash=False)._replace(is_forced=True) for container in containers]
 
 

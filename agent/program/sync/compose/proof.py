@@ -12,7 +12,9 @@ from typing import NamedTuple
 
 from ..errors import Cause, ProjectError
 from ..project import FILE_NAME
+from ..rendering import values_of
 from ..state import Proof, State, digest
+from . import settings
 from .client import Compose
 from .model import Container, Model, reachable, real_paths, services_of
 
@@ -20,6 +22,21 @@ from .model import Container, Model, reachable, real_paths, services_of
 class Obstacle(NamedTuple):
     cause: Cause
     message: str
+
+
+_STARTED_WITH_OLD_VALUE = Obstacle(
+    "edit",
+    "It was started with an old value after the last change, perhaps from a variable of your shell, which overrides "
+    ".env. Unset that variable.",
+)
+
+
+class _Comparison(NamedTuple):
+    """``has_only_old_values`` means that the service has the container's hash once its old values are put back."""
+
+    actual: settings.Settings
+    history: settings.History
+    has_only_old_values: bool
 
 
 class Survey(NamedTuple):
@@ -61,9 +78,9 @@ def prove(
 
     ``has_old_files`` means that the values which are about to change are still the delivered ones.
     """
-    model, holds = result.model, state.proof.basis == _basis(compose, {})
+    model, holds = result.model, state.proof.basis == basis_of(compose, {})
     if not model.config and holds:
-        return state.proof._replace(basis=_basis(compose, contents))  # This may correct a value that Compose rejects.
+        return state.proof._replace(basis=basis_of(compose, contents))  # This may correct a value that Compose rejects.
     is_pending = state.update.is_unassigned(state.notes)
     services = {container.id: container.service for container in result.containers}
     services |= {name: name for name in model.services if model.waiters_of(name)}
@@ -75,7 +92,7 @@ def prove(
             digests[key] = state.proof.digests[key]
         elif has_old_files and model.config and not is_pending:
             digests[key] = model.digests(service)
-    return Proof(_basis(compose, contents), sorted(result.proven), digests)
+    return Proof(basis_of(compose, contents), sorted(result.proven), digests)
 
 
 def survey(compose: Compose, state: State) -> Survey:
@@ -91,7 +108,7 @@ def survey(compose: Compose, state: State) -> Survey:
     if not wanted and (strays := [each for each in compose.started_here() if each.id not in _ids(containers)]):
         return Survey.of_strays(strays, _other_options(compose, strays[0]))
 
-    holds = state.proof.basis == _basis(compose, {})
+    holds = state.proof.basis == basis_of(compose, {})
 
     def was_proven(container: Container) -> bool:
         is_half_done = container.state == "created" and container.service in state.update.starting
@@ -109,12 +126,20 @@ def survey(compose: Compose, state: State) -> Survey:
     edited_resources = {key for key, error in failures.items() if error.reason == "restart"}
     unchanged = {each.id for each in hashed if model.has_image_of(each) and model.has_resources_of(each)}
     proven |= kept | (unchanged - edited_resources)
+    comparisons = _compare(compose, state, model, [each for each in own if each.id not in proven], containers)
+    for container in own:
+        if (comparison := comparisons.get(container.id)) and comparison.has_only_old_values:
+            is_intact = model.has_image_of(container) and model.has_resources_of(container)
+            if is_intact and container.id not in edited_resources and _predates_change(state, container):
+                proven.add(container.id)
 
     obstacles = {}
     for container in wanted:
         obstacle = _obstacle(compose, state, model, container, containers)
         if not obstacle and container.id not in proven:
-            obstacle = _difference(compose, model, container, failures.get(container.id))
+            obstacle = _difference(
+                compose, state, model, container, failures.get(container.id), comparisons.get(container.id)
+            )
         if obstacle:
             obstacles[container.id] = obstacle
     return Survey(containers, model, wanted, kept.union(_ids(hashed)), proven, obstacles, edited_resources)
@@ -124,6 +149,33 @@ def has_same_files(compose: Compose, container: Container) -> bool:
     """Return whether the project's command reads every file from which a container was created."""
     known = real_paths([*compose.inputs.files, *compose.inputs.env_files])
     return real_paths([*container.files, *container.env_files]) <= known
+
+
+def _compare(
+    compose: Compose, state: State, model: Model, containers: Sequence[Container], others: Sequence[Container]
+) -> dict[str, _Comparison]:
+    """Compare containers that have no proof from before the delivery, as after an undone edit or without a daemon."""
+    try:
+        configs = compose.configs_of(containers)
+    except ProjectError:  # This user may have Compose, but not Docker's own client.
+        return {}
+    current: list[tuple[str, str]] = []
+    for file in compose.project.files if configs else ():
+        if isinstance(values := values_of(file, _read(compose.project.directory / file.path, {}) or b""), dict):
+            current.extend(values.items())
+    history, comparisons = settings.History(current, state.retired_values, state.added_names), {}
+    for container, config in configs:
+        service, actual = model.service(container.service), settings.of_container(config)
+        restored = settings.with_old_values(service, actual, history)
+        is_equal = model.with_service(container.service, restored).has_config_of(container, others)
+        comparisons[container.id] = _Comparison(actual, history, is_equal and restored != service)
+    return comparisons
+
+
+def _predates_change(state: State, container: Container) -> bool:
+    """The owner of a container that has got an old value since the last change may want that value."""
+    notes = [note for note in state.notes if container.matches(note) and note.key not in state.started_since]
+    return bool(notes) or state.update.is_unassigned(state.notes)
 
 
 def _wanted(compose: Compose, state: State, containers: Sequence[Container], model: Model) -> list[Container]:
@@ -152,7 +204,7 @@ def _obstacle(
     if not model.service(container.service) or (unread and compose.program):
         return _other_options(compose, container)
     if container.state == "paused":
-        return Obstacle("paused", "It is paused.")
+        return Obstacle("paused", f"It is paused. To resume it, run: docker unpause {container.name}")
     active = [other.is_active for other in others if other.service == container.service]
     is_scaled = len(active) != model.replicas(container.service) or any(active) != all(active)
     if is_scaled and container.service not in state.update.starting:
@@ -183,12 +235,17 @@ def _kept(
     return kept, failures
 
 
-def _difference(compose: Compose, model: Model, container: Container, failure: ProjectError | None) -> Obstacle | None:
+def _difference(
+    compose: Compose, state: State, model: Model, container: Container,
+    failure: ProjectError | None, comparison: _Comparison | None,
+) -> Obstacle | None:  # fmt: skip
     """Explain why Compose would recreate a container, unless the owner has agreed to that."""
     if gone := [path for path in (*container.files, *container.env_files) if not os.path.exists(path)]:
         return Obstacle("options", f"It was started with {gone[0]}, which no longer exists.")
     if compose.program and not has_same_files(compose, container):
         return _other_options(compose, container)
+    if container.config_hash in state.started_since:
+        return _STARTED_WITH_OLD_VALUE
     if compose.project.apply_edits:
         return None
     if model.has_newer_image(container):
@@ -197,11 +254,25 @@ def _difference(compose: Compose, model: Model, container: Container, failure: P
         return Obstacle("resource", str(failure))
     if not model.has_resources_of(container):
         return Obstacle("resource", "One of its volumes or networks has another name in the project's files.")
+    if comparison and comparison.has_only_old_values and not _predates_change(state, container):
+        return _STARTED_WITH_OLD_VALUE
     message = (
-        "Compose does not confirm that it matches the project's files. They may have been edited since it was started, "
-        f"or use a variable of your shell, which belongs in .env. {failure or ''}"
+        f"{_describe_edits(compose, model, container, comparison)} The files may have been edited since it was "
+        f"started, or use a variable of your shell, which belongs in .env. {failure or ''}"
     )
     return Obstacle("edit", message.rstrip())
+
+
+def _describe_edits(compose: Compose, model: Model, container: Container, comparison: _Comparison | None) -> str:
+    if not model.has_image_of(container):
+        return "It differs from the project's files in the image."
+    if comparison:
+        with suppress(ProjectError):
+            image = settings.of_container(compose.image_config_of(container))
+            if edits := settings.edits(model.service(container.service), comparison.actual, image, comparison.history):
+                return f"It differs from the project's files in {settings.describe(edits)}."
+            return "It differs from the project's files in a setting such as a port or a volume."
+    return "Compose does not confirm that it matches the project's files."
 
 
 def _other_options(compose: Compose, container: Container) -> Obstacle:
@@ -211,12 +282,12 @@ def _other_options(compose: Compose, container: Container) -> Obstacle:
 
 def files_read(compose: Compose) -> set[Path]:
     """Return the real paths of the Compose files and env files."""
-    return set(map(Path, _texts(compose, {})))
+    return set(map(Path, texts_read(compose, {})))
 
 
-def _basis(compose: Compose, contents: Mapping[Path, bytes]) -> str:
+def basis_of(compose: Compose, contents: Mapping[Path, bytes]) -> str:
     """Return a digest of what a proof rests on. Cron may resume an update that a shell with other variables began."""
-    project, texts = compose.project, _texts(compose, contents)
+    project, texts = compose.project, texts_read(compose, contents)
     names = set(re.findall(r"\w\w+", b" ".join(texts.values()).decode(errors="replace"))) - {"PWD"}
     for path in real_paths(project.directory / file.path for file in project.files):
         if (text := _read(path, contents)) is not None:
@@ -225,7 +296,8 @@ def _basis(compose: Compose, contents: Mapping[Path, bytes]) -> str:
     return digest([project.compose, variables, {path: digest(text) for path, text in texts.items()}])
 
 
-def _texts(compose: Compose, contents: Mapping[Path, bytes]) -> dict[str, bytes]:
+def texts_read(compose: Compose, contents: Mapping[Path, bytes]) -> dict[str, bytes]:
+    """Return the Compose files and env files by real path, with ``contents`` in place of what is on the disk."""
     texts = dict[str, bytes]()
 
     def mentioned_in(path: str) -> list[str]:

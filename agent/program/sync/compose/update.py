@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
@@ -11,7 +12,7 @@ from ..state import State, Update
 from . import advice
 from .client import Compose
 from .model import Container, reachable, services_of
-from .notes import forced_notes, note_changes, note_missed_outsiders, notes_on, reviewed
+from .notes import note_changes, note_missed_outsiders, notes_on, reviewed, with_forced_notes, without_restarted
 from .proof import Survey, survey
 
 WATCH_SECONDS = 5  # "up -d" succeeds even if a service rejects its new value and exits.
@@ -43,13 +44,13 @@ def update_containers(compose: Compose, state: State, save: Save, lock: int) -> 
 
 
 def _with_notes(compose: Compose, state: State, result: Survey) -> State:
-    update, notes = state.update, state.notes
-    if update.is_unassigned(notes):
-        notes = note_changes(compose, state, result) + note_missed_outsiders(compose, state, result)
-    notes = reviewed(compose, notes, result)
+    update = state.update
+    if update.is_unassigned(state.notes):
+        state = note_changes(compose, state, result)
+        state = state._replace(notes=[*state.notes, *note_missed_outsiders(compose, state, result)])
+    state = reviewed(compose, without_restarted(compose, state, result.containers), result)
     created = services_of(container for container in result.wanted if container.state == "created")
     starting = created if update.starts_created else sorted({*update.starting} & {*services_of(result.wanted)})
-    state = state._replace(notes=notes)
     # A container that starts late begins an update only once it is certain to be recreated.
     return state._replace(update=_progress(state, result, starting)) if state.is_command_due else state
 
@@ -115,7 +116,7 @@ def _bring_up(compose: Compose, state: State, result: Survey, services: set[str]
     stale = [container for container in group if notes_on(container, state.notes)]
     restarted = [container for container in group if model.restarts_with(container.service, services_of(stale))]
     guests = _members(result, _with_guests(result, services_of(model.network_guests(group, [*stale, *restarted]))))
-    state = state._replace(notes=reviewed(compose, [*state.notes, *forced_notes(guests)], result), is_command_due=True)
+    state = reviewed(compose, with_forced_notes(state, guests), result)._replace(is_command_due=True)
     jobs = {job for service in services for job in model.jobs_of(service)}
     # A service that was failing before, and that this update does not replace, is not its failure.
     excused = {each.id for each in group if each.state == "restarting" and each.service not in state.update.starting}
@@ -152,7 +153,9 @@ def _bring_up(compose: Compose, state: State, result: Survey, services: set[str]
         state = state._replace(update=_progress(state, result, failed))
         save(state)  # From now on, the others are down only if their owner stops them.
     if failed:
-        remedy = 'See their logs, and correct the secret. To leave a service stopped, remove its container with "down".'
+        logs, down = (shlex.join([*compose.project.compose, verb, *failed]) for verb in ("logs", "down"))
+        remedy = f'They may have rejected the new value. Run "{logs}", and correct the secret.'
+        remedy += f" To leave them stopped instead, run: {down}"
         problem = f"These services have not run since the update: {', '.join(failed)}."
         raise ProjectError("command", f"{problem} {remedy}", Diagnosis("exited", failed))
     before = {container.id for container in result.containers}
