@@ -88,11 +88,15 @@ def concluded(state: State, outcome: Outcome) -> State:
 def _describe_reverted(state: State) -> str:
     lines = (f"{path} has an old value of {format_names(names)} again." for path, names in state.reverted.items())
     return (
-        f"{' '.join(lines)} If a stack manager has written it, change it there too. To keep it, store it in the "
-        f"secret. To take the server's values, run: caveau sync -force {shlex.quote(state.directory)}"
+        f"{' '.join(lines)} Caveau leaves the file as it is. If a stack manager has written the value, change it there "
+        'too. To keep the value, store it in the secret with "caveau kv patch".\n'
+        f"To take the server's values, run: caveau sync -force {shlex.quote(state.directory)}"
     )
 
 
 def describe_problem(state: State) -> str:
-    outage = state.outage and f"Cannot check for changes, so the files stay as they are: {state.outage}"
+    outage = state.outage and (
+        f"Cannot check for changes, so the files stay as they are: {state.outage}\n"
+        "The next pass tries again. To try now, run: caveau sync"
+    )
     return "\n".join(filter(None, (state.message, outage)))

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import shlex
 from collections.abc import Mapping
 from contextlib import suppress
 from itertools import zip_longest
@@ -27,10 +28,12 @@ def place_objection(project: Project, state: State, file: File, old: Content | N
     target, baseline = Target(project.directory, file.path), state.baselines.get(file.path)
     # A missing directory alone is no reason, because each boot empties a tmpfs such as /run.
     if not old and baseline and not os.path.ismount(baseline.mount_point):
-        return ProjectError("write", f"{file.path} has vanished, and no disk is mounted at {baseline.mount_point}.")
+        problem = f"{file.path} has vanished, and no disk is mounted at {baseline.mount_point}."
+        advice = f"Caveau does not write it to another disk, so run: sudo mount {shlex.quote(baseline.mount_point)}"
+        return ProjectError("write", f"{problem} {advice}")
     is_expected = not (old and baseline) or old.user in (0, os.geteuid(), file.user, baseline.owner)
     if old and not is_expected and not target.is_marked(old.user):
-        advice = f'If that user may read the secret, set owner = "{old.user}" in {FILE_NAME}.'
+        advice = f'Caveau leaves it alone. If that user may read the secret, set owner = "{old.user}" in {FILE_NAME}.'
         return ProjectError("write", f"{file.path} has been replaced by a file of the user {old.user}. {advice}")
     return None
 
@@ -66,8 +69,9 @@ def restore_objection(file: File, state: State, secrets: Mapping[str, Fetched]) 
         if secrets[path].is_rolled_back:
             return ProjectError(
                 "older",
-                f"The server's history of {path} lacks the version {state.versions[path].number} that "
-                f"{file.path} has received. The server may have been restored from a backup.",
+                f"The server no longer has the version {state.versions[path].number} of {path} that {file.path} has "
+                "received, usually because it was restored from a backup. Caveau leaves the file alone, because it may "
+                "be the only copy of the newer values.",
             )
     return None
 
@@ -80,7 +84,12 @@ def loss_objection(
         if lost and (held := state.versions.get(path)):
             lost = lost - source.names_removed_by_rollback(path, held.number, secrets[path].version.number)
     if lost:
-        return ProjectError("missing", f"{file.path} would lose {format_names(lost)}, which the secret no longer has.")
+        return ProjectError(
+            "missing",
+            f"{file.path} would lose {format_names(lost)}, which the secret no longer has. Caveau leaves the file "
+            'alone, because "kv put" removes fields by accident. To put a field back, run "caveau kv patch". To remove '
+            "the variable, delete its line from the file.",
+        )
     return None
 
 

@@ -11,7 +11,7 @@ from threading import Lock
 
 from ...errors import format_error
 from .errors import ProjectError
-from .project import Project
+from .project import FILE_NAME, Project
 
 _STOP_SECONDS = 5
 _QUERY_TIMEOUT_SECONDS = 60
@@ -45,13 +45,15 @@ class Processes:
                     stdin=subprocess.DEVNULL, stdout=pipe, stderr=pipe, start_new_session=True, pass_fds=descriptors,
                 )  # fmt: skip
             except OSError as error:
-                raise ProjectError("command", f"Cannot run {format_error(error)}.") from None
+                advice = f"Install the program, or write its full path in {FILE_NAME}."
+                raise ProjectError("command", f"Cannot run {format_error(error)}. {advice}") from None
             self._processes.add(process)
         with process:
             try:
                 outputs = process.communicate(timeout=timeout)
             except subprocess.TimeoutExpired:
-                raise ProjectError("command", f"{words[0]} exceeded the timeout of {timeout:g}s.") from None
+                advice = "" if is_query else f" If it needs longer, raise timeout in {FILE_NAME}, and run: caveau sync"
+                raise ProjectError("command", f"{words[0]} exceeded the timeout of {timeout:g}s.{advice}") from None
             finally:
                 if process.returncode is None:
                     _stop(process)

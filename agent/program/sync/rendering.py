@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -28,7 +29,11 @@ def render(file: File, fields: dict[str, Any]) -> bytes:
             return _render_template(file, source.decode(encoding, "replace"), fields).encode(encoding, "replace")
         return _render_template(file, file.template, fields).encode(errors="surrogateescape")
     if file.field not in fields:
-        raise ProjectError("missing", f"{file.path} needs the field {file.field} of {' or '.join(file.secrets)}.")
+        problem = f"{file.path} needs the field {file.field} of {' or '.join(file.secrets)}, which does not exist."
+        command = shlex.join(["caveau", "kv", "patch", file.secrets[-1], f"{file.field}=VALUE"])
+        raise ProjectError(
+            "missing", f"{problem} Correct {FILE_NAME}, or log in as the secret's owner and run: {command}"
+        )
     return field_text(fields[file.field]).encode()
 
 
@@ -80,7 +85,8 @@ def render_env(file: File, variables: dict[str, str], old: bytes | None) -> byte
     try:
         return dotenv.update(text, variables, raw=file.raw).encode()
     except dotenv.DotenvError as error:
-        raise ProjectError("render", f"Cannot render {file.path}: {error}.") from None
+        advice = 'Change the value with "caveau kv patch", or deliver it as a field.'
+        raise ProjectError("render", f"Cannot render {file.path}: {error}. {advice}") from None
 
 
 def _render_template(file: File, source: str, fields: dict[str, Any]) -> str:
@@ -109,5 +115,6 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> str:
         problem = f"a function needs {error.name}, which comes with a full installation of Caveau"
         raise ProjectError("render", f"Cannot render {file.path}: {problem}.") from None
     if _NO_VALUE in text and _NO_VALUE not in source:
-        raise ProjectError("missing", f"The template of {file.path} prints a field that is missing or null.")
+        advice = 'Correct the template, or add the field with "caveau kv patch".'
+        raise ProjectError("missing", f"The template of {file.path} prints a field that is missing or null. {advice}")
     return text

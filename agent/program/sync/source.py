@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import pwd
 import re
+import shlex
 import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -22,7 +23,7 @@ from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
 from ..session import LoginDenied, MachineSession
 from .errors import Diagnosis, Outage, ProjectError
-from .project import MAX_NAME_LENGTH
+from .project import FILE_NAME, MAX_NAME_LENGTH
 from .state import State, Version
 
 _MAX_HOST_LENGTH = 128
@@ -91,7 +92,9 @@ class Source:
         try:
             return self._call(lambda client: self._read(client, path, state.versions.get(path, Version())))
         except SecretNotFound as error:
-            raise ProjectError("missing", f"Cannot read {path}: {error}.") from None
+            advice = f"Check the path in {FILE_NAME}. To see the secret's versions, its owner can run:"
+            command = f"caveau kv metadata get {shlex.quote(path)}"
+            raise ProjectError("missing", f"Cannot read {path}: {error}. {advice} {command}") from None
         except ClientError as error:
             if isinstance(error, APIError) and error.status == 403:
                 grant = f"caveau grant add -user=machine-{self._machine} {path}"

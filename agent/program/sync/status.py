@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import time
 from typing import Any
 
@@ -16,6 +17,10 @@ from .state import Record, is_service_running
 
 NO_PROJECTS = 'This user has no projects. Run "caveau sync add PATH" in the directory of each.'
 _STALE_SECONDS = 3600
+_MESSAGES = {
+    "pending": "The files are written, but the command has not finished. To wait for it or repeat it, run: caveau sync",
+    "stale": "The last check was over an hour ago, so the files may be out of date. To check now, run: caveau sync",
+}
 
 
 def status(run: Invocation) -> int:
@@ -42,13 +47,16 @@ def _describe(record: Record) -> dict[str, Any]:
     except ProjectError as error:
         return {"directory": "?", "status": error.reason, "message": str(error), "age_seconds": age, "secrets": {}}
     if record.is_outdated():
-        state = state._replace(failure="write", message=f"Cannot write {record.path}. The disk may be full.")
+        advice = f"The disk may be full. To check, run: df -h {shlex.quote(str(record.path.parent))}"
+        state = state._replace(failure="write", message=f"Cannot write {record.path}. {advice}")
     conditions = {"offline": bool(state.outage), "pending": state.is_command_due, "stale": age > _STALE_SECONDS}
-    notes = [describe_problem(state), *(describe_edits(*entry) for entry in state.edited_files.items())]
+    name = state.failure or next((name for name, holds in conditions.items() if holds), "current")
+    notes = [describe_problem(state), _MESSAGES.get(name, "")]
+    notes += [describe_edits(*entry) for entry in state.edited_files.items()]
     notes += describe_old(state.copies)
     return {
         "directory": state.directory,
-        "status": state.failure or next((name for name, holds in conditions.items() if holds), "current"),
+        "status": name,
         "message": "\n".join(filter(None, notes)),
         "age_seconds": age,
         "secrets": {path: version.number for path, version in state.versions.items()},

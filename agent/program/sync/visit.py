@@ -85,11 +85,12 @@ class Visitor:
         return False
 
     def _update_files(self, source: Source, force: bool) -> None:
-        with self._recording_errors():
+        try:
             self._deliver(source, force)
-        if self._state.copies:
-            with suppress(OSError, ProjectError):  # A warning must not change the status.
-                self._review_copies()
+        finally:
+            if self._state.copies:
+                with suppress(OSError, ProjectError):  # A warning must not change the status.
+                    self._review_copies()
 
     def _review_copies(self) -> None:
         project = load_project(Path(self._state.directory))
@@ -222,10 +223,11 @@ class Visitor:
         except ProjectError as error:
             first = first or error
         except OSError as error:
-            first = first or ProjectError("write", format_error(error))
+            first = first or ProjectError("write", f"{format_error(error)}. Correct that, and run: caveau sync")
         except Exception as error:  # It must not stop the other projects, and its text may have a value.
             frame = traceback.extract_tb(error.__traceback__)[-1]
-            first = ProjectError("other", f"Unexpected {type(error).__name__} at {frame.filename}:{frame.lineno}.")
+            problem = f"Unexpected {type(error).__name__} at {frame.filename}:{frame.lineno}."
+            first = ProjectError("other", f"{problem} This is a bug in Caveau, so please report it.")
         self._outcome = Outcome(first, outage)
 
     def _save(self, state: State) -> State:

@@ -19,14 +19,15 @@ def held(compose: Compose, result: Survey, group: Sequence[Container], guests: S
     own = list(filter(compose.is_local, group))
     lines = [f"The files are written, but these services still have an old value: {', '.join(services_of(own))}."]
     if causes := result.explain(group):
-        lines += ["None was recreated, because that could change more than the secret.", causes]
+        lines += ["Caveau has recreated none of them, because that could change more than the secret.", causes]
     if guests:
         names = ", ".join(sorted(guest.name for guest in guests))
         lines.append(f"Recreating them takes the network from these containers of other projects: {names}.")
     if any(container.id in result.edited_resources for container in own):  # Its other users would lose it.
         own += [each for each in result.wanted if each.id in result.edited_resources and each not in own]
     command = _recreating_command(compose, result, own)
-    lines.append(f"Run here, with your usual variables: {shlex.join(command)}")
+    place = shlex.quote(str(compose.project.directory))
+    lines.append(f"To recreate them, run this in {place}, with your usual variables: {shlex.join(command)}")
     for guest in guests:
         lines.append(f"Then run: {_foreign_command(guest)}" if guest.service else f"Then recreate {guest.name}.")
     if guests and not compose.project.command:
@@ -61,8 +62,8 @@ def out_of_reach(compose: Compose, containers: Sequence[Container]) -> ProjectEr
         by_cause.setdefault(cause, []).append(container)
     if not all(map(compose.is_local, containers)):
         lines.append(
-            'If that is an unrelated project, give this one its own name, and run "caveau sync remove" and "caveau '
-            'sync add".'
+            'If that is an unrelated project, give this one its own name with "name:" in its Compose file. Then run '
+            '"caveau sync remove" and "caveau sync add" here, so that Caveau forgets those containers.'
         )
     cause = min(by_cause)
     return ProjectError("restart", "\n".join(lines), Diagnosis(cause, services_of(by_cause[cause])))

@@ -183,7 +183,7 @@ class Compose:
         try:
             return self._processes.run(self.project, words, {**self.environment, **_PLAIN_OUTPUT}, is_query=True)
         except ProjectError as error:  # Compose's own message may quote a value.
-            raise ProjectError("command", f"{error} To see why, run: {shlex.join(words)}") from None
+            raise ProjectError("command", f"{error} To see why, run this in the project: {shlex.join(words)}") from None
 
 
 def _parse_model(output: str) -> Model:

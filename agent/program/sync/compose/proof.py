@@ -198,7 +198,7 @@ def _obstacle(
 ) -> Obstacle | None:
     """Return a reason to leave a container alone that a dry run would not show."""
     if not compose.is_local(container):
-        advice = "If that is another project, give this one its own name."
+        advice = 'If that is another project, give this one its own name with "name:" in its Compose file.'
         return Obstacle("elsewhere", f"It was started in {container.directory}. {advice}")
     unread = real_paths(filter(os.path.exists, container.env_files)) - real_paths(compose.inputs.env_files)
     if not model.service(container.service) or (unread and compose.program):
@@ -208,7 +208,8 @@ def _obstacle(
     active = [other.is_active for other in others if other.service == container.service]
     is_scaled = len(active) != model.replicas(container.service) or any(active) != all(active)
     if is_scaled and container.service not in state.update.starting:
-        return Obstacle("scale", "The number of its running containers is not the one in the Compose file.")
+        counts = f"{sum(active)} of its {len(active)} containers run"
+        return Obstacle("scale", f"{counts}, but the Compose file specifies {model.replicas(container.service)}.")
     return None
 
 
@@ -249,7 +250,7 @@ def _difference(
     if compose.project.apply_edits:
         return None
     if model.has_newer_image(container):
-        return Obstacle("image", "A newer image has been pulled or built.")
+        return Obstacle("image", "A newer image has been pulled or built, and a new container would run it.")
     if failure and failure.reason == "restart":
         return Obstacle("resource", str(failure))
     if not model.has_resources_of(container):
