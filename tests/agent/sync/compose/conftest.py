@@ -67,6 +67,33 @@ def follow_advice(output, **variables):
         docker(*shlex.split(command), **variables)
 
 
+def edit(name, **settings):
+    project = json.loads(Path("compose.yaml").read_text())
+    project["services"][name] = project["services"][name] | settings
+    Path("compose.yaml").write_text(json.dumps(project))
+
+
+def docker_commands(host):
+    """Make a pass, and return the first argument of each command that it starts."""
+    calls, initialize = [], subprocess.Popen.__init__
+
+    def record(process, words, **options):
+        calls.append(words[1])
+        initialize(process, words, **options)
+
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(subprocess.Popen, "__init__", record)
+        host.sync()
+    return calls
+
+
+def sync_without_docker(host):
+    """Make a pass as during a boot, before the daemon has created its socket."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("DOCKER_HOST", f"unix://{Path.cwd()}/missing")
+        host.sync(code=2)
+
+
 def write_project(services, **sections):
     Path("compose.yaml").write_text(json.dumps({"services": services, **sections}))
     Path(".env").write_text("PW=hunter1\nUSER_NAME=ann\n")

@@ -5,7 +5,6 @@
 
 from __future__ import annotations
 
-import json
 import os
 import random
 import shutil
@@ -21,7 +20,7 @@ pytestmark = [pytest.mark.heavy, pytest.mark.peer]
 USES = (conftest.USES_PASSWORD, conftest.MOUNTS_PASSWORD, {"env_file": ".env"}, {"secrets": ["file"]}, {})
 SHAPES = ("links", "job", "guest", "dependency", "manager", "bridge links")
 GUEST_SHAPES = ("guest", "bridge links")
-EVENTS = ("update", "stop", "edit", "rollback", "update")
+EVENTS = ("update", "stop", "edit", "rollback", "update", "repair", "undone edit", "late daemon")
 READ_VALUE = "echo $PW; cat /pw /run/secrets/* /loaded 2>&-; true"
 CI_SAMPLE = 1
 
@@ -82,18 +81,47 @@ class History:
         elif event == "stop":
             docker("stop", running()[name])
         elif event == "edit":
-            self.services[name]["hostname"] = f"edit{len(self.passwords)}"
-            project = json.loads(Path("compose.yaml").read_text())
-            Path("compose.yaml").write_text(json.dumps(project | {"services": self.services}))
+            conftest.edit(name, hostname=f"edit{len(self.passwords)}")
             self.edited.add(name)
-        elif self.passwords[1:]:
+        elif event == "rollback" and self.passwords[1:]:
             password = self.passwords[-2]
+        elif event in ("repair", "late daemon") and self.edited:
+            # Without a comparison from before the change, sync waits for an edit of any service.
+            self.up()
+            self.edited.clear()
         self.passwords.append(password)
         self.host.rotate(password)
+        if event == "undone edit":
+            self.sync_during_edit(name)
+        elif event == "late daemon":
+            conftest.sync_without_docker(self.host)
         self.check()
+        if event == "repair" and self.shape != "manager":
+            self.revert_and_repair()
+            self.check()
         if event == "stop":
             docker("start", containers()[name]["Id"])
             self.check()
+
+    def sync_during_edit(self, name):
+        original, before = Path("compose.yaml").read_text(), running()
+        conftest.edit(name, labels={"undone": "soon"})
+        main(["sync"])
+        assert running()[name] == before[name]
+        Path("compose.yaml").write_text(original)
+
+    def revert_and_repair(self):
+        contents = {file: file.read_text() for file in (Path(".env"), Path("pw"))}
+        for file, text in contents.items():
+            file.write_text(text.replace(self.passwords[-1], self.passwords[-2]))
+        docker("compose", "up", "-d", "--force-recreate")
+        self.host.sync(code=2)
+        assert (self.host.statuses(), self.stale()) == (["edited"], self.users)
+        for file, text in contents.items():
+            if self.generator.random() < 0.5:
+                file.unlink()
+            else:
+                file.write_text(text)
 
     def check(self):
         before = running()
@@ -133,5 +161,5 @@ class History:
 def test_a_project_is_current_exactly_if_no_running_container_has_an_old_value(host, number):
     generator = random.Random(f"{os.environ.get('CAVEAU_COMPOSE_SEED', '')}/{number}")
     history = History(host, generator, SHAPES[number % len(SHAPES)])
-    for event in generator.sample(EVENTS, 2 if number == CI_SAMPLE else 4):
+    for event in generator.sample(EVENTS, 2 if number == CI_SAMPLE else 5):
         history.live_through(event)

@@ -19,6 +19,8 @@ from caveau.tests.agent.sync.compose.conftest import (
     USES_PASSWORD,
     containers,
     docker,
+    docker_commands,
+    edit,
     follow_advice,
     inside,
     running,
@@ -31,12 +33,6 @@ from caveau.tests.support import released
 from caveau.tests.support.tools import find
 
 pytestmark = [pytest.mark.heavy, pytest.mark.peer]
-
-
-def edit(name, **settings):
-    project = json.loads(Path("compose.yaml").read_text())
-    project["services"][name] = project["services"][name] | settings
-    Path("compose.yaml").write_text(json.dumps(project))
 
 
 @pytest.fixture
@@ -108,28 +104,16 @@ def test_a_late_starter_is_recreated_by_a_user_who_may_only_run_compose(host, st
     assert inside("db") == "hunter2"
 
 
-def test_a_pass_lists_the_containers_only_while_one_is_noted(host, start, monkeypatch):
-    def docker_commands():
-        calls, initialize = [], subprocess.Popen.__init__
-
-        def record(process, words, **options):
-            calls.append(words[1])
-            initialize(process, words, **options)
-
-        with monkeypatch.context() as patch:
-            patch.setattr(subprocess.Popen, "__init__", record)
-            host.sync()
-        return calls
-
+def test_a_pass_lists_the_containers_only_while_one_is_noted(host, start):
     start(DB)
     docker("compose", "stop")
     host.rotate("hunter2")
     host.sync()
-    assert (docker_commands(), running()) == (["ps"], {})
+    assert (docker_commands(host), running()) == (["ps"], {})
     assert "hunter" not in Record.all()[0].path.read_text()
     docker("compose", "start")
     host.sync()
-    assert (inside("db"), docker_commands()) == ("hunter2", [])
+    assert (inside("db"), docker_commands(host)) == ("hunter2", [])
 
 
 @pytest.mark.long

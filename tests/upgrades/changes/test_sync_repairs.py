@@ -1,0 +1,58 @@
+"""Repairing a file, and removing and adding a project, hide no old value. The client is under test."""
+
+from __future__ import annotations
+
+import subprocess
+from pathlib import Path
+
+import pytest
+from caveau.tests.agent.sync import conftest
+from caveau.tests.agent.sync.compose import conftest as owner
+from caveau.tests.support.released import V0_9
+
+from .comparison import compared_with
+
+pytestmark = [pytest.mark.heavy, pytest.mark.peer, compared_with(V0_9)]
+host, daemon, _containers = conftest.host, owner.daemon, owner._containers
+
+
+@pytest.fixture
+def sync(release, host):
+    return lambda *words: not subprocess.run([*release.command, "sync", *words]).returncode
+
+
+@pytest.mark.parametrize(("name", "value"), [(".env", "hunter1"), ("keys/pw", "hunter1"), (".env", "local")])
+def test_the_command_runs_after_a_repair_but_not_after_an_ordinary_edit(release, host, sync, name, value):
+    host.add_project()
+    host.rotate("hunter2")
+    assert sync()
+    delivered, before = Path(name).read_text(), conftest.runs()
+    Path(name).write_text(delivered.replace("hunter2", value))
+    sync()
+    Path(name).write_text(delivered)
+    assert sync()
+    assert sync()
+    if value == "local":
+        assert conftest.runs() == before
+    else:
+        with release.fixed():
+            assert conftest.runs() == before + 1
+
+
+@pytest.mark.parametrize("is_recreated", [False, True])
+def test_a_project_that_is_added_again_is_current_only_with_the_new_value(release, host, sync, is_recreated):
+    owner.write_project({"db": owner.service(**owner.USES_PASSWORD)})
+    owner.docker("compose", "up", "-d")
+    assert sync("add", "secret/nas/app")
+    owner.edit("db", hostname="edited")
+    host.rotate("hunter2")
+    assert not sync()
+    assert sync("remove")
+    if is_recreated:
+        owner.docker("compose", "up", "-d")
+        assert sync("add")
+    else:
+        sync("add")
+        statuses = host.statuses()
+        with release.fixed():
+            assert statuses == ["restart"]
