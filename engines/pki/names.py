@@ -70,7 +70,11 @@ class Names:
             if email := email_address(name):
                 emails = unique((email, *emails))
         elif (address := ip_address(name)) is not None:
-            addresses = addresses if address in self.omitted else unique((address, *addresses))
+            if address not in self.omitted:
+                addresses = unique((address, *addresses))
+            elif address.version == 4:
+                # As in Vault. Without any SAN, curl would trust the common name, and accept it for the address.
+                hosts = unique((str(address), *hosts))
         elif name and _HOST.fullmatch(host := host_name(name)):
             hosts = unique((host, *hosts))
         return Names(
@@ -259,7 +263,8 @@ def authorize_sans(req: Request, **sources: str) -> tuple[Address, ...]:
 
     An address counts as ``ip_sans``. Conversion to ASCII can produce a denied name, such as from full-width letters.
     Returns the addresses that the caller must omit. A rule that never mentions ``ip_sans`` does not deny the request,
-    because Vault allows it, and issues a certificate without IP SANs.
+    because Vault allows it, and issues a certificate without IP SANs. The exception is an IPv6 address in the common
+    name: it cannot become a DNS name instead, so clients would fall back to the common name.
     """
     omitted: list[Address] = []
     for source, value in sources.items():
@@ -268,7 +273,8 @@ def authorize_sans(req: Request, **sources: str) -> tuple[Address, ...]:
             try:
                 req.authorize_parameter("ip_sans", list(addresses), source)
             except PermissionDenied:
-                if req.policy_mentions("ip_sans"):
+                is_ipv6_common_name = source != "alt_names" and ":" in value
+                if is_ipv6_common_name or req.policy_mentions("ip_sans"):
                     raise
                 omitted += addresses.values()
             req.authorize_spelling("ip_sans", [str(address) for address in addresses.values()])
@@ -280,6 +286,6 @@ def authorize_sans(req: Request, **sources: str) -> tuple[Address, ...]:
 
 def omission_warnings(omitted: Iterable[Address]) -> list[str]:
     return [
-        f"{address} was left out of the alternative names: the policy's allowed_parameters does not list ip_sans"
+        f"{address} was left out of the IP SANs: the policy's allowed_parameters does not list ip_sans"
         for address in unique(omitted)
     ]

@@ -1,0 +1,47 @@
+"""A policy that does not allow ``ip_sans`` yields no certificate that curl accepts for an address."""
+
+import json
+from ipaddress import ip_address
+
+import pytest
+from caveau.tests.support.released import V0_9
+from cryptography import x509
+
+from .comparison import compared_with
+
+pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_9)]
+
+
+@pytest.fixture
+def issue(api):
+    api.write("sys/mounts/pki", {"type": "pki"})
+    api.write("pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "48h"})
+    api.write("pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+
+    def send(allowed=("common_name", "alt_names"), **body):
+        rule = {"capabilities": ["update"], "allowed_parameters": dict.fromkeys(allowed, ())}
+        api.write("sys/policies/acl/names", {"policy": json.dumps({"path": {"pki/issue/any": rule}})})
+        return api.call("POST", "pki/issue/any", body, api.token("names"))
+
+    return send
+
+
+def sans(reply):
+    extensions = x509.load_pem_x509_certificate(reply.data["certificate"].encode()).extensions
+    return [name for each in extensions if isinstance(each.value, x509.SubjectAlternativeName) for name in each.value]
+
+
+def test_clients_cannot_fall_back_to_the_common_name(issue, release):
+    names = sans(issue(common_name="192.0.2.1"))
+    with release.fixed():
+        assert names == [x509.DNSName("192.0.2.1")]
+    for address in ("2001:db8::1", "::ffff:192.0.2.1"):
+        status = issue(common_name=address).status
+        with release.fixed():
+            assert status == 403
+
+
+def test_other_requests_with_addresses_still_work(issue):
+    assert sans(issue(common_name="web", alt_names="192.0.2.1,2001:db8::1")) == [x509.DNSName("web")]
+    allowed = issue(("common_name", "ip_sans"), common_name="2001:db8::1")
+    assert sans(allowed) == [x509.IPAddress(ip_address("2001:db8::1"))]
