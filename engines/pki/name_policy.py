@@ -129,12 +129,11 @@ def is_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display
 def _is_ambiguous(name: str) -> bool:
     """Return whether clients could disagree about the domain of a name, even if it need not be a valid host name.
 
-    That is so if it has several ``@``, an empty label, or any ``*`` besides one in the first label of a host.
+    That is so if it has several ``@``, or any ``*`` besides one in the first label of a host.
     """
     mailbox, at, host = name.rpartition("@")
-    labels = host.removesuffix(".").split(".")
-    allowed_stars = 1 if "*" in labels[0] and not at else 0
-    return "@" in mailbox or "" in labels or host.count("*") > allowed_stars
+    allowed_stars = 1 if "*" in host.partition(".")[0] and not at else 0
+    return "@" in mailbox or host.count("*") > allowed_stars
 
 
 def _matches_domain(host: str, domains: Iterable[str], *, bare: bool, below: bool) -> bool:

@@ -111,11 +111,16 @@ def test_certificate_names(api, release):
     def issues(role, name):
         return api.call("POST", f"pki/issue/{role}", {"common_name": name, "key_type": "ec"}).ok
 
-    malformed = "a@b.net@a.example.com", "a.*.example.com", "**.example.com", ".example.com", "a@*.example.com"
+    malformed = "a@b.net@a.example.com", "a.*.example.com", "**.example.com", "a@*.example.com"
     only_before(release, issues("strict", "-*.example.com"), *(issues("lax", name) for name in malformed))
     assert issues("strict", "web-*.example.com")
     assert all(issues("lax", name) for name in ("a_b.example.com", "*.example.com", "Ann Lee@a.example.com"))
     assert issues("any", ".NET client")
+    api.write(
+        "pki/roles/teams", role | {"enforce_hostnames": False, "allow_glob_domains": True, "allowed_domains": "Team *"}
+    )
+    assert issues("teams", "Team A..Z")
+    assert issues("lax", ".example.com")
 
     body = csr("CN=web") | {"common_name": "web", "alt_names": "localhost,127.0.0.1"}
     token = token_with(api, "pki/sign/any", allowed_parameters=dict.fromkeys(body, ()))
