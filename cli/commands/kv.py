@@ -14,7 +14,7 @@ from ..invocation import Invocation
 from .data import path_argument, print_keys
 from .kv_generate import GENERATE, fields_to_write
 from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
-from .kv_warnings import read_for_warnings, warn_about_changes
+from .kv_warnings import read_after_write, read_before_write, warn_about_changes
 
 CAS = Flag(
     "cas",
@@ -65,7 +65,7 @@ def put(run: Invocation) -> int:
     data = fields_to_write(run)
     location = locate(run)
     path = location.path("data")
-    previous = read_for_warnings(run, location)
+    previous = read_before_write(run, location)
     body: dict[str, Any] = data
     if location.version == 2:
         body = {"data": data, "options": cas_option(run)}
@@ -74,6 +74,7 @@ def put(run: Invocation) -> int:
     code = print_write_response(run, secret, path, location)
     if run.hint and ((secret or {}).get("data") or {}).get("version") == 1:
         terminal.warn(f"\n{run.hint}")
+    previous |= read_after_write(run, location, secret)
     if dropped := sorted(previous.keys() - data.keys()):
         terminal.warn(
             f"\nThe new version no longer has: {', '.join(dropped)}. The old version still has them. "

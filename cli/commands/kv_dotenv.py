@@ -15,7 +15,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 from .kv import print_write_response
 from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
-from .kv_warnings import can_warn, read_for_warnings, warn_about_changes
+from .kv_warnings import can_warn, read_after_write, warn_about_changes
 
 
 def import_(run: Invocation) -> int:
@@ -36,9 +36,8 @@ def import_(run: Invocation) -> int:
     location = locate(run)
     path = location.path("data")
     options = {}
-    if run.flags.get_bool("replace"):
-        current: dict[str, Any] | None = read_for_warnings(run, location)
-    else:
+    current: dict[str, Any] | None = None
+    if not run.flags.get_bool("replace"):
         current, metadata = _read(run, location, preflight=True)
         data, options = (current or {}) | data, {"cas": metadata.get("version", 0)}
     with run.on_error(f"Error writing data to {path}"):
@@ -51,6 +50,8 @@ def import_(run: Invocation) -> int:
             '\nTo keep the file current, run this in its directory, after "caveau machine add" and "join":\n\n'
             f"    caveau sync add {shlex.join([*words, f'{location.mount}/{location.key}'])}"
         )
+    if run.flags.get_bool("replace"):
+        current = read_after_write(run, location, secret)
     if can_warn(run):
         warn_about_changes(current or {}, data)
     return code

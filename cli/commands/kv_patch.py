@@ -13,7 +13,7 @@ from ..invocation import Invocation
 from .kv import print_write_response
 from .kv_generate import GENERATE, fields_to_write
 from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
-from .kv_warnings import can_warn, has_risky_name, read_for_warnings, warn_about_changes
+from .kv_warnings import has_risky_name, read_after_write, warn_about_changes
 
 
 def patch(run: Invocation) -> int:
@@ -25,7 +25,6 @@ def patch(run: Invocation) -> int:
     if location.version != 2:
         raise CommandError("K/V engine mount must be version 2 for patch support")
     path = location.path("data")
-    previous = read_for_warnings(run, location) if can_warn(run) and has_risky_name(data) else {}
     match run.flags.get_string("method"):
         case "rw":
             secret = _read_modify_write(run, path, data)
@@ -37,6 +36,7 @@ def patch(run: Invocation) -> int:
         case other:
             raise CommandError(f"Unsupported method provided to -method flag: {other}")
     code = print_write_response(run, secret, path, location)
+    previous = read_after_write(run, location, secret) if has_risky_name(data) else {}
     warn_about_changes(previous, _patched(previous, data))
     return code
 

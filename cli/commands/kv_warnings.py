@@ -15,6 +15,7 @@ from typing import Any
 
 from .. import terminal
 from ..client import ClientError
+from ..envelope import Secret
 from ..errors import CommandError
 from ..invocation import Invocation
 from .kv_mount import KvLocation, split_data_and_metadata
@@ -27,16 +28,28 @@ def can_warn(run: Invocation) -> bool:
     return not (run.client.settings.dry_run_format or "X-Vault-Wrap-TTL" in run.client.settings.headers)
 
 
-def read_for_warnings(run: Invocation, location: KvLocation) -> dict[str, Any]:
-    """Return the fields that a write is about to replace, or none if they cannot be read or ``can_warn`` is false."""
-    if not can_warn(run):
+def read_before_write(run: Invocation, location: KvLocation) -> dict[str, Any]:
+    """Return the fields that a write to KV version 1 is about to replace. That version keeps no earlier ones."""
+    if location.version == 2 or not can_warn(run):
         return {}
     try:
-        secret = run.client.read(location.path("data"))
-        current = split_data_and_metadata(secret, "")[0] if location.version == 2 else (secret or {}).get("data")
+        return (run.client.read(location.path("data")) or {}).get("data") or {}
+    except ClientError:
+        return {}
+
+
+def read_after_write(run: Invocation, location: KvLocation, response: Secret | None) -> dict[str, Any]:
+    """Return the fields that a write to KV version 2 has replaced, or none if they cannot be read.
+
+    This comes after the write, because a read before it could take the last use of the token.
+    """
+    version = ((response or {}).get("data") or {}).get("version") if location.version == 2 else None
+    if not isinstance(version, int) or version < 2 or not can_warn(run):
+        return {}
+    try:
+        return split_data_and_metadata(run.client.read(location.path("data"), {"version": version - 1}), "")[0] or {}
     except (ClientError, CommandError):
         return {}
-    return current or {}
 
 
 def has_risky_name(names: Iterable[str]) -> bool:

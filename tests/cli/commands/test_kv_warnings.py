@@ -57,3 +57,17 @@ def test_removing_an_encryption_key_is_warned_about(caveau, at_server, monkeypat
     at_terminal(monkeypatch)
     assert caveau("kv", "patch", "-remove-data=DB_PASS", PATH).err == ""
     assert "Changing APP_KEY can make" in caveau("kv", "patch", "-remove-data=APP_KEY", PATH).err
+
+
+@pytest.mark.parametrize("command", ["put", "patch", "import -replace"])
+def test_the_warning_does_not_use_up_a_token(caveau, at_server, monkeypatch, command):
+    caveau("kv", "put", PATH, "DB_PASS=old")
+    token = caveau("token", "create", "-use-limit=1", "-field=token").out.strip()
+    at_terminal(monkeypatch)
+    with monkeypatch.context() as patched:
+        patched.setenv("VAULT_TOKEN", token)
+        result = caveau(
+            "kv", *command.split(), PATH, "-" if "import" in command else "DB_PASS=new", stdin="DB_PASS=new"
+        )
+    assert (result.code, result.err) == (0, "")
+    assert caveau("kv", "get", "-field=DB_PASS", PATH).out.strip() == "new"
