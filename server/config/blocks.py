@@ -36,6 +36,14 @@ def with_location(source: str, line: int, message: str) -> str:
     return f"{source}:{line}: {message}"
 
 
+def listener_type(label: str, block: Block) -> str:
+    """Return the type of a listener. As in Vault, the label can be any name if the block has a ``type``."""
+    if label.lower() in ("tcp", "unix"):
+        return label
+    types = [item.value for item in with_lower_names(block).items if item.key == "type"]
+    return types[-1] if types and isinstance(types[-1], str) else label
+
+
 def with_lower_names(block: Block) -> Block:
     return replace(block, items=tuple(replace(item, key=item.key.lower()) for item in block.items))
 

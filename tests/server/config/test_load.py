@@ -377,3 +377,11 @@ def test_old_versions_of_tls_are_replaced_with_a_warning(write):
     assert "tls_min_version = tls10 is treated as tls12" in text
     message = problems(write(f'storage "inmem" {{}}\n{listener}tls_max_version = "tls11"\n}}'))
     assert "tls_max_version tls11 is insecure and not supported" in message
+
+
+def test_a_listener_with_any_label_takes_its_type_from_a_field(write):
+    listeners = {"default": {"type": "tcp", "tls_disable": True}, "local": {"type": "unix", "address": "/run/a.sock"}}
+    config = check(load([write({"storage": {"inmem": {}}, "listener": listeners}, "nixos.json")], {}))
+    assert [listener.type for listener in config.listeners] == ["tcp", "unix"]
+    assert not config.notices
+    assert 'must be "tcp" or "unix"' in problems(write('listener "default" { type = "udp" }'))
