@@ -37,7 +37,7 @@ def violation(rule: Rule, data: Mapping[str, Any], params: type[Params] = NoPara
             parsed = parse_value(params, key, raw)
         for name in _denied_names(rule, names):
             patterns = rule.denied[name]
-            meanings = [parse_value(params, key, pattern) for pattern in patterns if pattern != ""]
+            meanings = [_meaning(params, key, pattern) for pattern in patterns if pattern != ""]
             if not patterns or is_denied(raw, patterns) or is_denied_as_parsed(parsed, patterns, meanings):
                 return f"parameter {name} is denied"
         if limits_names and not _allows(rule, names, raw, parsed):
@@ -67,6 +67,14 @@ def denies_value(rule: Rule, name: str, value: object) -> bool:
 
 def mentions(rule: Rule, name: str) -> bool:
     return name in rule.allowed or name in rule.denied or name in rule.required
+
+
+def _meaning(params: type[Params], key: str, pattern: Pattern) -> Any:
+    """Return a denied pattern as the parameter's type parses it, or None if it is no value of that type."""
+    try:
+        return parse_value(params, key, pattern)
+    except Exception:  # A plugin's type is written for values, and may fail in any way on a pattern such as "prod_*".
+        return None
 
 
 def _denied_names(rule: Rule, names: list[str]) -> list[str]:

@@ -3,9 +3,13 @@
 import itertools
 import json
 import time
+from typing import Annotated
 
 import pytest
+from caveau.framework import Field, Params, name_wire
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.policy.parameters import violation
+from caveau.server.access.policy.parse import parse_policy
 from caveau.tests.server.harness import Server
 from caveau.tests.upgrades.changes.test_parameter_constraints import csr
 from cryptography import x509
@@ -84,8 +88,9 @@ async def test_addresses_are_omitted_if_the_rule_never_mentions_ip_sans(server, 
         result = x509.load_pem_x509_csr(response.data["csr"].encode())
     else:
         result = x509.load_pem_x509_certificate(response.data["certificate"].encode())
+    names = ["localhost"] if "csr" in response.data else ["192.0.2.1", "localhost"]
     assert list(result.extensions.get_extension_for_class(x509.SubjectAlternativeName).value) == [
-        x509.DNSName("localhost")
+        x509.DNSName(name) for name in names
     ]
     assert any(warning.startswith("127.0.0.1 was left out") for warning in response.warnings)
 
@@ -147,3 +152,16 @@ async def test_the_cost_does_not_multiply_the_sizes_of_rule_and_request(server, 
 async def test_a_duration_has_a_limited_length(server):
     with pytest.raises(InvalidRequest, match="ttl"):
         await send(server, 'denied_parameters = { ttl = ["1h"] }', "auth/token/create", {"ttl": "1s" * 500_000})
+
+
+def test_a_plugin_type_may_fail_on_a_denied_pattern():
+    stages = {"dev": "dev", "prod_eu": "prod_eu", "live": "prod_eu"}
+
+    class Deployment(Params):
+        stage: Annotated[str, Field("Stage.", name_wire(stages.__getitem__))]
+
+    (rule,) = parse_policy(
+        "a", 'path "a" { capabilities = ["update"], denied_parameters = { stage = ["prod_*"] } }'
+    ).rules
+    violations = [violation(rule, {"stage": stage}, Deployment) for stage in stages]
+    assert violations == ["", "parameter stage is denied", "parameter stage is denied"]
