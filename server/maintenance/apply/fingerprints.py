@@ -22,7 +22,8 @@ class Fingerprints:
     """A client for the fingerprints at ``sys/applied``. It does nothing if the server lacks that endpoint.
 
     ``stable_name`` returns a name for an object that stays the same if its mount is moved. Releases up to 0.8.0 know
-    only the path, so each fingerprint is stored under both names, and the path counts if the other name is unknown.
+    only the path, so each fingerprint is stored under both names. Such a release updates only one of them, so a value
+    is unchanged only if it matches under each name that is stored.
     """
 
     def __init__(self, api: Api, stable_name: Callable[[str], str] = str) -> None:
@@ -40,8 +41,8 @@ class Fingerprints:
         unchanged: dict[str, set[str]] = {}
         for name, fields in values.items():
             names = (self._stable_name(name), name)
-            matching = next((stored[key] for key in names if key in stored), [])
-            unchanged[name] = set(matching)
+            matches = [set(stored[key]) for key in names if key in stored]
+            unchanged[name] = matching = set.intersection(*matches) if matches else set()
             if matching and not all(key in stored for key in names):
                 self.incomplete[name] = {field: fields[field] for field in matching}
         return unchanged

@@ -127,6 +127,14 @@ def test_a_reset_password_survives_an_upgrade_a_move_and_a_downgrade(new, run, t
     assert not apply(command(V0_8), "after", "ann")
 
 
+def test_a_password_that_an_earlier_release_has_applied_is_replaced(new, run, tmp_path):
+    for program, password in ((CAVEAU, "first"), (command(V0_8), "second"), (CAVEAU, "first")):
+        objects = {"sys/auth/people": {"type": "userpass"}, "auth/people/users/ann": {"password": password}}
+        (tmp_path / "people.json").write_text(json.dumps(objects))
+        assert run(program, new, "apply", "people.json").returncode == 0
+        assert new.call("POST", "auth/people/login/ann", {"password": password}, "").ok
+
+
 @compared_with(V0_8)
 def test_a_copy_destroys_no_namesake_and_still_updates_an_outdated_copy(release, old, new, run):
     copy = ("operator", "copy", f"-from={old.server.address}", "secret", "transit")
