@@ -164,7 +164,10 @@ class SigningRoutes(Store):
             value = await self._expand_template(name, client, wildcards=role.allow_wildcards_in_identity_templates)
             if value and not role.allow_commas_in_identity_templates:
                 if "," in value:
-                    raise PermissionDenied('template substitution contains forbidden value: ","')
+                    raise PermissionDenied(
+                        'template substitution contains forbidden value: ",". To treat it as a list of names, set '
+                        "allow_commas_in_identity_templates on the role"
+                    )
                 if value != value.strip():  # trimming would give the user "ann " the principal of the user "ann"
                     raise PermissionDenied("template substitution contains forbidden value: surrounding whitespace")
             filled.append(value or "")

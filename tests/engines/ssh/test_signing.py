@@ -130,7 +130,7 @@ async def test_identity_templates(ssh):
     assert certificate.extensions == {b"login@github.com": b"ann"}
     assert (await ssh.sign(valid_principals="dev-web")).valid_principals == [b"dev-web"]
     ssh.system.values = {"name": "ann,root"}
-    with pytest.raises(PermissionDenied, match="forbidden value"):
+    with pytest.raises(PermissionDenied, match=r"forbidden value.*allow_commas_in_identity_templates"):
         await ssh.sign(valid_principals="root")
     for name in ("root ", "\troot", "root\N{NO-BREAK SPACE}"):
         ssh.system.values = {"name": name}
