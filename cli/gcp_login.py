@@ -20,7 +20,9 @@ def build_login_body(role: str, credentials: str, minutes: int, now: float) -> d
     try:
         key = json.loads(credentials)
         claims = {"sub": key["client_email"], "aud": f"vault/{role}", "exp": int(now) + 60 * minutes}
-        signed = jwt.encode(claims, key["private_key"], "RS256", {"kid": key["private_key_id"]})
+        # The single-file client uses the host's PyJWT, which has no Key before 2.16.
+        private = jwt.Key.load(key["private_key"], "RS256") if hasattr(jwt, "Key") else key["private_key"]
+        signed = jwt.encode(claims, private, "RS256", {"kid": key["private_key_id"]})
     except (ValueError, KeyError, TypeError, jwt.PyJWTError):
         raise ValueError("credentials must be the JSON key of a service account") from None
     return {"role": role, "jwt": signed}

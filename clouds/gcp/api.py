@@ -19,6 +19,7 @@ from ...framework.clock import Clock
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import parse_object
+from ...framework.formats.web_tokens import sign_token
 from ...framework.host.optional_packages import extra
 from ...framework.messages import NOTHING
 from ...framework.records import record_class
@@ -122,13 +123,11 @@ class GoogleClient:
         now = int(self._clock.time())
         claims = {"iss": key["client_email"], "scope": " ".join(scopes), "aud": TOKEN_URL, "iat": now,
                   "exp": now + _TOKEN_TTL_SECONDS}  # fmt: skip
-        import jwt  # Slow to import.
-
         try:
             assertion = await asyncio.to_thread(
-                jwt.encode, claims, key["private_key"], "RS256", {"kid": key["private_key_id"]}
+                sign_token, claims, key["private_key"], "RS256", {"kid": key["private_key_id"]}
             )
-        except (ValueError, TypeError, jwt.PyJWTError):
+        except ValueError:
             raise InvalidRequest("the private key in credentials cannot be used") from None
         form = urlencode({"grant_type": _GRANT, "assertion": assertion}).encode()
         response = await self._send("POST", key["token_uri"], form=form, **_request_options(fresh=fresh))

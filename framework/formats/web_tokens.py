@@ -50,10 +50,13 @@ class Jws:
 
         Never allow HMAC together with public keys, and never take ``algorithms`` from the token (RFC 8725 section 2.1).
         """
-        from jwt import PyJWTError
+        from jwt import Key, PyJWTError
 
+        algorithm = self.header.get("alg")
+        if algorithm not in algorithms:
+            return False
         try:
-            _decoder().decode(self.compact, key, algorithms)
+            _decoder().decode(self.compact, Key.load(key, algorithm, jws=_decoder()), [algorithm])
         except (PyJWTError, TypeError, ValueError):  # the last two: the key does not fit the algorithm
             return False
         return True
@@ -86,12 +89,22 @@ class WebToken:
         return cls(jws, claims)
 
 
+def sign_token(claims: Mapping[str, Any], key: Any, algorithm: str, header: Mapping[str, Any]) -> str:
+    """Sign a JWT with a key object, a private key in PEM, or an HMAC secret. Raises ValueError if the key is unfit."""
+    import jwt
+
+    try:
+        return jwt.encode(dict(claims), jwt.Key.load(key, algorithm), algorithm, dict(header))
+    except (jwt.PyJWTError, TypeError, AttributeError):  # the last one: a public key cannot sign
+        raise ValueError(f"the key cannot sign with {algorithm}") from None
+
+
 def decode_hs256(token: bytes, secret: bytes) -> Mapping[str, Any]:
     """Verify a service's HS256 response with PyJWT's default claim checks, and return its claims. Raises ValueError."""
     import jwt
 
     try:
-        return jwt.decode(token, secret, ["HS256"])
+        return jwt.decode(token, jwt.Key.load(secret, "HS256"), ["HS256"])
     except jwt.InvalidTokenError:
         raise ValueError("the token is not valid") from None
 

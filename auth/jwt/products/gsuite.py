@@ -12,6 +12,7 @@ from urllib.parse import quote, urlencode
 from ....framework import Field
 from ....framework.clock import Clock
 from ....framework.errors import InvalidRequest
+from ....framework.formats.web_tokens import sign_token
 from ....framework.server_files import ServerFiles, unusable_file_error
 from ..claims import Claims, get_user
 from .base import IssuerConfig, ProviderHandler, RoleClaims, Settings, with_groups
@@ -118,12 +119,10 @@ class Gsuite(ProviderHandler):
             "iss": key["client_email"], "sub": self.options.gsuite_admin_impersonate, "aud": token_url, "iat": now,
             "exp": now + _TOKEN_TTL_SECONDS, "scope": f"{_SCOPE}.group.readonly {_SCOPE}.user.readonly",
         }  # fmt: skip
-        import jwt  # Slow to import.
-
         try:
             header = {"kid": str(key.get("private_key_id", ""))}
-            assertion = jwt.encode(claims, key["private_key"], "RS256", header)
-        except (jwt.PyJWTError, TypeError, ValueError):
+            assertion = sign_token(claims, key["private_key"], "RS256", header)
+        except ValueError:
             raise InvalidRequest("gsuite_service_account has no private key in PEM") from None
         body = urlencode({"grant_type": _GRANT, "assertion": assertion}).encode()
         response = await self.request_json("POST", token_url, "", body, "application/x-www-form-urlencoded")

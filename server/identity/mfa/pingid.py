@@ -9,7 +9,7 @@ from typing import Any
 
 from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode
-from ....framework.formats.web_tokens import decode_hs256
+from ....framework.formats.web_tokens import decode_hs256, sign_token
 from ....framework.wire import parse_bool
 from ..mfa_records import PingIdSettings
 from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
@@ -54,8 +54,6 @@ def parse_settings(encoded: str) -> dict[str, Any]:
 
 async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
     """Prompt the user for approval on their device, and wait for it. Raises MfaFailed on denial or any error."""
-    import jwt
-
     if not settings.idp_url.startswith("https://"):
         raise MfaFailed("the PingID settings have no idp_url that begins with https://")
     try:
@@ -79,7 +77,7 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
         "POST",
         f"{settings.idp_url.rstrip('/')}/rest/4/authonline/do",
         headers={"Content-Type": "application/json"},
-        body=jwt.encode(payload, key, "HS256", headers=header).encode(),
+        body=sign_token(payload, key, "HS256", header).encode(),
         seconds=PUSH_TIMEOUT_SECONDS,
     )
     try:

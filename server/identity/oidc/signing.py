@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from ....framework.formats import jsontext
 from ....framework.formats.base64text import encode_urlsafe
-from ....framework.formats.web_tokens import Jws, key_from_jwk
+from ....framework.formats.web_tokens import Jws, key_from_jwk, sign_token
 from ....framework.records import record_class
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA")
@@ -69,12 +69,11 @@ def _build_pair(private: Any, algorithm: str, kid: str) -> KeyPair:
 
 def sign(pair: KeyPair, claims: Mapping[str, Any]) -> str:
     """Sign claims as a compact JWS."""
-    import jwt
     from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
     # Validation can be skipped, because the key comes from our own storage.
     key: Any = load_pem_private_key(pair.private.encode(), None, unsafe_skip_rsa_key_validation=True)
-    return jwt.encode(dict(claims), key, pair.jwk["alg"], headers={"kid": pair.kid, "typ": None})
+    return sign_token(claims, key, pair.jwk["alg"], {"kid": pair.kid, "typ": None})
 
 
 def verify(token: str, jwks: Iterable[Mapping[str, str]]) -> dict[str, Any]:
