@@ -1,5 +1,7 @@
 FROM python:3.13-slim AS build
-RUN apt-get update && apt-get install -y --no-install-recommends binutils busybox-static && rm -rf /var/lib/apt/lists/*
+# The two libraries are for the SQL Server driver. They reach the final image only if PACKAGES adds that driver.
+RUN apt-get update && apt-get install -y --no-install-recommends binutils busybox-static libgssapi-krb5-2 libltdl7 \
+ && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY requirements-runtime.lock ./
 RUN python -m venv /opt/caveau \
@@ -46,6 +48,8 @@ ENV PATH=/opt/caveau/bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin
 # The entry point changes the owner of the volumes to the caveau user, then drops privileges to that user.
 USER 0:0
 WORKDIR /var/lib/caveau
+# Large temporary files need a disk, because /tmp is usually a small tmpfs if the root file system is read-only.
+VOLUME /var/tmp
 VOLUME /var/lib/caveau
 EXPOSE 8200
 STOPSIGNAL SIGTERM

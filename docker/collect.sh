@@ -2,8 +2,8 @@
 # Usage: collect.sh DIRECTORY. Copies the files that the server needs from the build image to DIRECTORY. The build image
 # is modified in the process.
 #
-# Package managers, sources, debug information and library tests take two thirds of the space. The shell and its
-# utilities come from busybox, as in Vault's image. Tracebacks still show line numbers without the sources.
+# Package managers and the libraries' sources, debug information and tests take two thirds of the space. The shell and
+# its utilities come from busybox, as in Vault's image. Tracebacks still show line numbers without the sources.
 set -eu
 target=$1
 python=$(readlink -f /opt/caveau/bin/python)
@@ -24,10 +24,11 @@ find "$standard" "$installed" -name '*.so*' -type f -exec strip --strip-unneeded
 "$python" -m compileall -q -b "$standard" "$installed"
 find "$standard" "$installed" -name __pycache__ -prune -exec rm -rf {} +
 find "$standard" "$installed" -regex '.*\.\(c\|cpp\|h\|hash\|pxd\|py\|pyi\|pyx\)' -type f \
-    ! -path '*/kmip/version.py' ! -path "$installed/apprise/*" -delete # kmip reads this file at run time
-# Apprise finds its services by the names of their sources. Python then looks for their bytecode only in __pycache__.
-find "$installed/apprise" -name '*.pyc' -delete
-"$python" -m compileall -q --invalidation-mode unchecked-hash "$installed/apprise"
+    ! -path '*/kmip/version.py' ! -path "$installed/apprise/*" ! -path "$installed/caveau/*" -delete
+# kmip reads its version from that file. Apprise finds its services by the names of their sources, and Caveau runs and
+# packs some of its own. If a module has a source, Python looks for its bytecode only in __pycache__.
+find "$installed/apprise" "$installed/caveau" -name '*.pyc' -delete
+"$python" -m compileall -q --invalidation-mode unchecked-hash "$installed/apprise" "$installed/caveau"
 
 # Preserve symlinks such as /lib -> /usr/lib.
 mkdir -p "$target"
@@ -54,9 +55,11 @@ libraries=$(find "$python" /usr/bin/setpriv "$standard" "$installed" -type f \( 
 # glibc loads the last library on demand.
 # shellcheck disable=SC2086 # a list
 take $libraries "$(dirname "$(readlink -f /lib/*/libc.so.6)")/libgcc_s.so.1"
+# The SQL Server driver converts text with glibc's character sets, which take 8 MB.
+[ ! -d "$installed/mssql_python" ] || take /usr/lib/*/gconv
 cp -a /etc/ld.so.conf /etc/ld.so.conf.d "$target/etc"
 ldconfig -r "$target"
-mkdir -p -m 1777 "$target/tmp"
+install -d -m 1777 "$target/tmp" "$target/var/tmp"
 printf 'root:x:0:0:root:/root:/bin/sh\nnobody:x:65534:65534:nobody:/nonexistent:/sbin/nologin\n' >"$target/etc/passwd"
 printf 'root:x:0:\nnogroup:x:65534:\n' >"$target/etc/group"
 for command in $(busybox --list); do
