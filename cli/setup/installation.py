@@ -216,7 +216,7 @@ def _package_files(directory: Path) -> Iterator[Path]:
 def _distributions() -> Iterator[importlib.metadata.Distribution]:
     """Yield the distributions of Caveau and its plugins, with all their installed dependencies.
 
-    Caveau's extras are included if they are installed, except for those that a server does not use.
+    Caveau's extras are included if they are installed, except for the benchmarks, which need a clone.
     """
     paths = list(dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib"))))
     installed = {
@@ -229,7 +229,7 @@ def _distributions() -> Iterator[importlib.metadata.Distribution]:
         for p in distribution.entry_points
         if p.group.startswith("caveau.")
     }
-    extras = set(installed["caveau"].metadata.get_all("Provides-Extra") or ()) - {"lab", "benchmarks"}
+    extras = set(installed["caveau"].metadata.get_all("Provides-Extra") or ()) - {"benchmarks"}
     pending = [(name, extras if name == "caveau" else set()) for name in plugins]
     seen: dict[str, set[str]] = {}
     while pending:

@@ -283,7 +283,7 @@ class ServerConfig:
     """Level at which each completed request is logged, with its ID, method, path, status, duration and client
     address."""
 
-    pid_file: str = directive(TEXT, "", example='"/run/caveau/caveau.pid"')
+    pid_file: str = directive(TEXT, "", example='"/var/lib/caveau/caveau.pid"')
     """File that holds the process ID (PID) while the server is running."""
     pid_file_mode: int = directive(OCTAL, 0o644, example='"0640"')
     """Permissions of the PID file, in octal."""
