@@ -136,6 +136,8 @@ class SnapshotAutoRoutes(RouteGroup):
             other.name for other in schedules.all.values() if other.name != p.name and other.conflicts_with(schedule)
         ]
         warnings = []
+        if loss := schedule.describe_loss():
+            warnings.append(f"{loss}.")
         if others:
             warnings.append(
                 f"The schedule {others[0]} has the same destination and file_prefix, so their snapshots "

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field, replace
+from pathlib import Path
 from typing import Any
 
 from ....framework.errors import InvalidRequest
+from ....framework.host.private_tmp import is_deleted_at_exit
 from ....framework.records import record_class
 from ....framework.storage import Physical, ReadView
 from ....framework.stored_record import StoredRecord, later_field
@@ -49,6 +51,16 @@ class Schedule(StoredRecord):
     @property
     def keeps_latest(self) -> bool:
         return bool(self.options.get("keep_latest"))
+
+    def describe_loss(self) -> str:
+        """Return why the snapshots would not outlast this process, or an empty string if they would."""
+        directory = self.options.get("path_prefix", "")
+        if self.options.get("storage_type") != "local" or not is_deleted_at_exit(Path(directory)):
+            return ""
+        return (
+            f"systemd deletes the snapshots in {directory} whenever the service stops, because that is a private "
+            "temporary directory: change path_prefix"
+        )
 
     def target(self) -> Target:
         """Create the snapshot target. Raises InvalidRequest if its options are invalid."""

@@ -262,7 +262,7 @@ class Schedules:
         """Return why each failing schedule is failing. This does not depend on its task, which may be blocked."""
         causes = dict.fromkeys(self._damaged, "the schedule is damaged: run `caveau operator verify -repair`")
         for name, runner in self.runners.items():
-            if cause := runner.status.failure or self.describe_overdue(runner):
+            if cause := runner.status.failure or self.describe_overdue(runner) or runner.schedule.describe_loss():
                 causes[name] = cause
         return causes
 
