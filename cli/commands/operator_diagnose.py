@@ -29,11 +29,13 @@ def diagnose(run: Invocation) -> int:
     Returns 0 if all pass, 1 for errors, 2 for warnings, and 4 if the configuration cannot be parsed.
     """
     from ...server.offline.diagnose import run as checks
+    from ..service_environment import service_environment
 
     skip = run.flags.get_strings("skip")
     if unknown := [name for name in skip if name not in _SKIPPABLE]:
         terminal.warn(f"-skip: {', '.join(unknown)} ignored; use {', '.join(_SKIPPABLE)}")
-    result = checks(_config_paths(run), skip, thorough=run.flags.get_bool("debug"))
+    with service_environment(_config_paths(run)):
+        result = checks(_config_paths(run), skip, thorough=run.flags.get_bool("debug"))
     parsed = next(check for check in result.children if check.name == "Parse Configuration")
     code = {"error": 1, "warn": 2}.get(result.worst, 0)
     _print_results(run, result)
@@ -45,14 +47,17 @@ def validate(run: Invocation) -> int:
     from ...server.config import ConfigError, check, ineffective_directives, load, unresolved_templates
     from ...server.offline.diagnose import Check
     from ...server.process.parts import find_config_errors
+    from ..service_environment import service_environment
 
     result = Check(_VALIDATE_CHECK_NAME)
     try:
-        config = check(load(_config_paths(run)), check_addresses=False)
+        with service_environment(_config_paths(run)):
+            config = check(load(_config_paths(run)), check_addresses=False)
+            problems = list(find_config_errors(config))
         for level, text in (*config.notices, *ineffective_directives(config)):
             if level == "warn":
                 result.add("Check Directive", "warn", text)
-        for problem in find_config_errors(config):
+        for problem in problems:
             result.add("Check Parts", "error", problem)
         for missing in unresolved_templates(config):
             result.add("Check Addresses", "warn", missing)

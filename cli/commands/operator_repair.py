@@ -56,13 +56,16 @@ def _build_request(run: Invocation) -> Request:
     from ...server.process.parts import make_disabled_seals, make_seal
     from ...storage.repair.location import Location
     from ...storage.seals.group import SealGroup
+    from ..service_environment import service_environment
 
     config_paths, snapshot = run.flags.get_strings("config"), run.flags.get_string("snapshot")
     if not (config_paths or run.args):
         raise CommandError("Specify the server's configuration with -config, or its data directory.", 1)
     if snapshot and not Path(snapshot).is_file():
         raise CommandError(f"-snapshot: file not found: {snapshot}", 1)
-    config = load(config_paths) if config_paths else None
+    with service_environment(config_paths):
+        config = load(config_paths) if config_paths else None
+        seals = [make_seal(config), make_disabled_seals(config)] if config else []
     storage = config.storage if config else None
     if run.args:
         location = Location.find(Path(run.args[0]))
@@ -71,7 +74,6 @@ def _build_request(run: Invocation) -> Request:
         location = Location(path, is_raft=True) if storage.type == "raft" else Location.of_sqlite(path)
     else:
         raise CommandError('Only storage "raft" and storage "sqlite" have files that this command can repair.', 1)
-    seals = [make_seal(config), make_disabled_seals(config)] if config else []
     return Request(
         location=location,
         credentials=Credentials(

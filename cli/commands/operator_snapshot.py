@@ -24,6 +24,7 @@ from .identity_output import printable
 
 if TYPE_CHECKING:
     from ...server.maintenance.snapshots.reader import SnapshotReader
+    from ...storage.seals.group import ServerSeal
 
 _PATH = "sys/storage/raft/snapshot"
 _VAULT_MOUNT_KEY_DEPTH = 2
@@ -258,10 +259,15 @@ async def unseal_snapshot(
     from ...server.config import load
     from ...server.process.parts import make_seal
     from ...storage.seals.shamir import ShamirSeal
+    from ..service_environment import service_environment
 
     if configuration := run.flags.get_strings("config"):
-        seal = await asyncio.to_thread(lambda: make_seal(load(configuration)))
-        await snapshot.unseal(seal, shares)
+
+        @service_environment(configuration)
+        def configured_seal() -> ServerSeal:
+            return make_seal(load(configuration))
+
+        await snapshot.unseal(await asyncio.to_thread(configured_seal), shares)
         return
     threshold = await snapshot.threshold()
     if not threshold and (required or shares):

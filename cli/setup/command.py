@@ -136,7 +136,8 @@ def _setup(run: Invocation, site: Site) -> int:
         print(disk.describe(), flush=True)
     if run.flags.get_bool("dry-run") or not confirm_plan(run):
         return 0
-    key = _ask_unseal_key(run, site) if not exists(site.unseal_key) and (snapshot or exists(site.config_file)) else ""
+    lacks_key = not exists(site.unseal_key) and configuration.uses_key_file(site)
+    key = _ask_unseal_key(run, site) if lacks_key and (snapshot or exists(site.config_file)) else ""
     notify_urls = notifications.ask_urls(run, site) if notifies else None
     if snapshot:
         change, awaits_snapshot = _restore(run, site, snapshot, key, change, complete=complete, has_data=has_data)

@@ -18,11 +18,12 @@ from ...framework.formats.public_suffixes import registrable_domain
 from ...framework.host.files import write_private
 from ...framework.host.paths import exists
 from ..errors import CommandError
+from ..service_environment import service_environment
 from . import own_files
 from .endpoint import Endpoint
 from .external_certificate import served_files
 from .service import run_tool
-from .site import LOCAL_NAMES, SERVICE_USER, Site
+from .site import LOCAL_NAMES, SERVICE_USER, Site, load_config
 
 _TEMPLATE = Path(__file__).with_name("caveau.hcl")
 _GENERATED_MARKER = "# Written by caveau setup."
@@ -49,6 +50,15 @@ def is_complete(site: Site) -> bool:
     only after it has deleted that file.
     """
     return is_generated(site) and (not exists(site.password_file) or exists(site.ca_file))
+
+
+def uses_key_file(site: Site) -> bool:
+    """Return whether a seal reads the setup's key file. Its owner may have moved the key off this disk on purpose."""
+    if not exists(site.config_file):
+        return True
+    with service_environment([site.config_file]):  # a variable can replace the file
+        seals = load_config(site).seals
+    return any(f"file://{site.unseal_key}" in seal.options.values() for seal in seals)
 
 
 def write_missing_files(site: Site, endpoint: Endpoint) -> None:

@@ -97,9 +97,10 @@ def _describe_upgrade(site: Site, runner: Service) -> str:
 
 def describe(site: Site, runner: Service, endpoint: Endpoint, snapshot: Path | None) -> str:
     """Return the summary of what the setup will install, which is shown before the confirmation."""
+    uses_key_file = configuration.uses_key_file(site)
     rows = [
         ("Configuration", f"{site.config_file}"),
-        ("Unseal key", f"{site.unseal_key}, used for auto-unseal"),
+        ("Unseal key", f"{site.unseal_key}, used for auto-unseal" if uses_key_file else "as in the configuration"),
         ("Data", f"{site.state}, with daily snapshots" + (f"; restored from {snapshot}" if snapshot else "")),
         ("Service", runner.description),
         ("Address", "as in the snapshot, unless a flag changes it" if snapshot else endpoint.describe()),

@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from ...framework.host.files import write_private
+from ..service_environment import service_variables
 from . import configuration
 from .first_login import AdminClient
 from .service import ChildProcessService, Service
@@ -60,8 +61,12 @@ def private_server(site: Site) -> Iterator[PrivateServer]:
     parent = Path(tempfile.gettempdir())
     if site.system or len(bytes(parent)) > _MAX_PARENT_BYTES:  # the service's user may have no access to root's TMPDIR
         parent = Path("/tmp")  # noqa: S108
-    with tempfile.TemporaryDirectory(prefix="caveau-", dir=parent) as directory:
+    with (
+        tempfile.TemporaryDirectory(prefix="caveau-", dir=parent) as directory,
+        service_variables([site.config_file], user=SERVICE_USER) as variables,
+    ):
         server = PrivateServer(site, Path(directory))
+        server.environment |= variables
         if site.system:
             shutil.chown(directory, SERVICE_USER)
         try:

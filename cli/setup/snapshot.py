@@ -21,6 +21,7 @@ from ...framework.host.files import replace_durably
 from ...framework.host.paths import exists
 from ...storage import unfinished_restore
 from ..errors import CommandError
+from ..service_environment import service_environment
 from . import configuration, daily_snapshot, own_files
 from .endpoint import Endpoint
 from .external_certificate import certified_names
@@ -57,6 +58,9 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
             try:
                 await reader.unseal(await asyncio.to_thread(make_seal, site, key), ())
             except CaveauError as error:
+                if not (key or exists(site.unseal_key)):
+                    problem = f"{snapshot} cannot be decrypted with the seal in {site.config_file}: {error}"
+                    raise CommandError(problem, 1) from None
                 name = "this unseal key" if key else str(site.unseal_key)
                 advice = "" if key else f"\nFor another key, stop the server, and move aside that file and {site.data}."
                 raise CommandError(f"{snapshot} cannot be decrypted with {name}: {error}{advice}", 1) from None
@@ -121,11 +125,14 @@ def make_seal(site: Site, key: str) -> ServerSeal:
 
     file = f"file://{site.unseal_key}"
     default = SealConfig(type="static", options={"current_key_id": "1", "current_key": file})  # as in caveau.hcl
-    seals = (
-        replace(seal, options={name: key if key and value == file else value for name, value in seal.options.items()})
-        for seal in (load([str(site.config_file)]).active_seals if exists(site.config_file) else [default])
-    )
-    return make_seals(seals) or ShamirSeal()
+
+    def with_key(seal: SealConfig) -> SealConfig:
+        options = {name: key if key and value == file else value for name, value in seal.options.items()}
+        return replace(seal, options=options)
+
+    with service_environment([site.config_file]):
+        seals = load([str(site.config_file)]).active_seals if exists(site.config_file) else [default]
+        return make_seals(map(with_key, seals)) or ShamirSeal()
 
 
 class NewData(NamedTuple):

@@ -24,6 +24,11 @@ def read_reference(setting: str, source: str) -> bytes | None:
             case "file", "://", path:
                 return Path(path).read_bytes()
     except KeyError as error:
+        if source.startswith("credential://"):
+            raise InvalidRequest(
+                f"{setting}: CREDENTIALS_DIRECTORY is not in the environment. To use the credentials of the system "
+                "service, run the command as root with -config=/etc/caveau/caveau.hcl"
+            ) from None
         raise InvalidRequest(f"{setting}: {error.args[0]} is not in the environment") from None
     except OSError as error:
         raise InvalidRequest(f"{setting}: {error.filename or source}: {error.strerror}") from None

@@ -114,3 +114,13 @@ def test_a_replaced_unseal_key_is_not_shown_as_the_one_to_keep(home):
     config.write_text(config.read_text().replace("current_key", "previous_key").replace('seal "static" {', seal))
     result = home.setup("-new-password")
     assert (result.returncode, old_key in result.stdout) == (0, False), result.stderr
+
+
+def test_a_key_that_was_moved_off_the_disk_is_not_asked_for(home):
+    config, stick = home.path / ".config/caveau/caveau.hcl", home.path / "stick.key"
+    key = config.with_name("unseal.key")
+    key.rename(stick)
+    assert "enter the unseal key" in home.setup().stderr
+    config.write_text(config.read_text().replace(str(key), str(stick)))
+    result = home.setup()
+    assert (result.returncode, key.exists(), str(key) in result.stdout) == (0, False, False), result.stderr
