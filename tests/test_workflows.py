@@ -10,6 +10,10 @@ from caveau.tests.support.tools import require
 WORKFLOWS = sorted(Path(__file__).parents[1].glob(".github/workflows/*.yml"))
 
 
+def jobs(name):
+    return next(yaml.safe_load(workflow.read_text())["jobs"] for workflow in WORKFLOWS if workflow.stem == name)
+
+
 @pytest.mark.parametrize("command", ["actionlint", "zizmor --offline --strict-collection"])
 def test_the_workflows_have_no_findings(command):
     require("shellcheck")  # actionlint silently omits its checks if it is missing
@@ -19,9 +23,14 @@ def test_the_workflows_have_no_findings(command):
 
 
 def test_nothing_is_published_before_ci_has_passed():
-    release, test = (yaml.safe_load(workflow.read_text())["jobs"] for workflow in WORKFLOWS)
+    release, test = jobs("release"), jobs("test")
     publishing = [job for job in release.values() if "write" in job["permissions"].values()]
     assert len(publishing) == 4
     assert all("test" in job["needs"] for job in publishing)
     assert release["test"]["uses"].endswith("/test.yml")
     assert test["ci"]["steps"][-1]["run"].endswith("/.ci/bare_debian")
+
+
+def test_every_lock_file_is_audited():
+    locks = sorted(file.name for file in Path(__file__).parents[1].glob("*.lock"))
+    assert sorted(jobs("audit")["audit"]["strategy"]["matrix"]["lock"]) == locks

@@ -29,7 +29,7 @@ jobs:
       matrix:
         runner: [ubuntu-24.04, ubuntu-24.04-arm]
     runs-on: ${{ matrix.runner }}
-    timeout-minutes: 30
+    timeout-minutes: 45
     permissions:
       contents: read
     steps:
@@ -37,10 +37,12 @@ jobs:
         with:
           persist-credentials: false
       - run: scripts/release --tag "$GITHUB_REF_NAME" --github "$GITHUB_REPOSITORY" --only-image
-      - name: Check that the image runs
+      - name: Try each feature that needs no other server
         run: |
           docker load --input dist/*/*.tar
-          docker run --rm --pull never "caveau:${GITHUB_REF_NAME#v}" version
+          CAVEAU_SMOKE_IMAGE="caveau:${GITHUB_REF_NAME#v}" scripts/test tests/smoke/test_features.py -m long
+        env:
+          CAVEAU_CI: "1" # A skipped test fails.
       - uses: actions/upload-artifact@043fb46d1a93c77aae656e7c1c64a875d1fc6a0a # v7.0.1
         with:
           name: image-${{ matrix.runner }}

@@ -51,4 +51,5 @@ fi
 mkdir -p .before
 pivot_root . .before
 umount -l /.before
+mount --make-shared /run # systemd prepares the credentials of a service in another mount namespace.
 exec env -i container=test PATH=/usr/sbin:/usr/bin:/sbin:/bin /lib/systemd/systemd --system

@@ -75,15 +75,23 @@ class Machine:
         with contextlib.suppress(OSError):
             self._group.rmdir()
 
+    def init_pid(self) -> str:
+        """Return the host's process ID for the machine's systemd, or an empty string if it is not running."""
+        return Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children").read_text().partition(" ")[0]
+
+    def enter(self) -> list[str]:
+        """Return the prefix that runs a command on the machine, or an empty list if it is not running."""
+        pid = self.init_pid()
+        namespaces = "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net"
+        return ["nsenter", f"--target={pid}", *namespaces, "--"] if pid else []
+
     def run(self, *command: str | Path, check: bool = True, text: str = "", **environment: str) -> str:
         """Run a command on the machine as root in a clean environment, and return its standard output."""
-        children = Path(f"/proc/{self._process.pid}/task/{self._process.pid}/children").read_text().split()
-        if not children:
+        if not (enter := self.enter()):
             return ""
-        enter = ["nsenter", f"--target={children[0]}", "--mount", "--pid", "--cgroup", "--uts", "--ipc", "--net"]
         clean = {"HOME": "/root", "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
         result = subprocess.run(
-            [*enter, "--", *command], input=text, capture_output=True, text=True, env=clean | environment,
+            [*enter, *command], input=text, capture_output=True, text=True, env=clean | environment,
             timeout=TIMEOUT_SECONDS, check=False,
         )  # fmt: skip
         if check and result.returncode:

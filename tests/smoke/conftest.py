@@ -1,0 +1,57 @@
+"""Runs the smoke test on each form of Caveau. See docs/maintaining.md, "The smoke test"."""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from unittest.mock import patch
+
+import pytest
+from caveau.framework.host.install_command import declared_requirements
+from caveau.tests.support.containers import ROOT
+from caveau.tests.support.docker import docker_daemon
+
+from . import image
+from .installed import Installed, composed, service
+
+IMAGE = os.environ.get("CAVEAU_SMOKE_IMAGE")
+EXECUTABLE = Path(os.environ.get("CAVEAU_SMOKE_COMMAND") or Path(sys.executable).with_name("caveau"))
+SOURCE = Path(os.environ.get("CAVEAU_SMOKE_SOURCE") or ROOT)
+_EXTRAS_NOT_IN_IMAGE = ("cel", "lab", "mssql", "otel")
+
+
+def _extra_packages() -> list[str]:
+    return [package for extra in _EXTRAS_NOT_IN_IMAGE for package in declared_requirements(extra)]
+
+
+@pytest.fixture(scope="session")
+def own_docker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    with (
+        docker_daemon() as variables,
+        patch.dict(os.environ, variables),
+        image.offline_base(SOURCE, tmp_path_factory.mktemp("base"), _extra_packages()),
+    ):
+        yield
+
+
+@pytest.fixture(scope="session", params=["given"] if IMAGE else ["service", "plain", "extras"])
+def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
+    form, directory = request.param, tmp_path_factory.mktemp(request.param)
+    if form == "service":
+        running = service(EXECUTABLE, directory)
+    elif IMAGE:
+        running = composed(IMAGE, SOURCE, directory)
+    else:
+        request.getfixturevalue("own_docker")
+        image.build(SOURCE, form, _extra_packages() if form == "extras" else ())
+        running = composed(form, SOURCE, directory)
+    with running as started:
+        yield started
+
+
+@pytest.fixture
+def shared_loopback(installed: Installed) -> Iterator[None]:
+    with installed.network():
+        yield

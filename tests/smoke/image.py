@@ -1,0 +1,84 @@
+"""Builds the unchanged Dockerfile on a Docker daemon that has no network, with only Debian's and PyPI's packages.
+
+Debian 13 with Debian's Python stands in for ``python:3.13-slim``. Its Python is in /usr instead of /usr/local, and has
+most extension modules built in. The release workflow tests the image that is built on the real base.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from caveau.tests.support.tools import require
+
+_BASE = "python:3.13-slim"
+_PYTHON_PREFIX = Path("/opt/python3.13")  # shared with .ci/other_python
+_INDEX_PORT = 8099  # on the loopback interface of the daemon's own network namespace
+_INDEX_URL = f"http://127.0.0.1:{_INDEX_PORT}"
+
+
+def _run(*command: str | Path, directory: Path | None = None) -> str:
+    result = subprocess.run(command, cwd=directory, capture_output=True, text=True)
+    if result.returncode:
+        raise RuntimeError(f"{command} exits with {result.returncode}:\n{result.stdout[-5000:]}{result.stderr[-5000:]}")
+    return result.stdout
+
+
+@contextmanager
+def offline_base(source: Path, directory: Path, packages: Sequence[str]) -> Iterator[None]:
+    """Import the base image, and serve what the Dockerfile in ``source`` installs, including Python ``packages``."""
+    require("mmdebstrap", "apt-ftparchive")
+    served = directory / "served"
+    served.mkdir()
+    _import_base(source, directory / "root", served / "debs")
+    _download_wheels(source, served / "wheels", packages)
+    server = ["python", "-m", "http.server", "--bind=127.0.0.1", "--directory=/served", str(_INDEX_PORT)]
+    container = _run("docker", "run", "--detach", "--network=host", f"--volume={served}:/served:ro", _BASE, *server)
+    try:
+        yield
+    finally:
+        _run("docker", "rm", "--force", container.strip())
+
+
+def build(source: Path, tag: str, packages: Sequence[str] = ()) -> None:
+    """Build the image within ``offline_base``."""
+    _run("docker", "build", "--network=host", f"--build-arg=PACKAGES={' '.join(packages)}", f"--tag={tag}", source)
+    _run("docker", "image", "prune", "--force")  # The daemon keeps a full copy of each layer in memory.
+
+
+def _import_base(source: Path, root: Path, debs: Path) -> None:
+    (wanted,) = re.findall(
+        r"apt-get install -y --no-install-recommends ([\w .+-]+)", (source / "Dockerfile").read_text()
+    )
+    mirror = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()[:1]
+    download = f'chroot "$1" apt-get install -y --download-only --no-install-recommends {wanted}'
+    _run(
+        "mmdebstrap", "--variant=minbase", "--include=python3,python3-venv,ca-certificates,netbase,tzdata",
+        "--dpkgopt=force-unsafe-io", f"--customize-hook={download}",
+        '--customize-hook=mkdir "$1/debs" && cp "$1"/var/cache/apt/archives/*.deb "$1/debs"', "trixie", root, *mirror,
+    )  # fmt: skip
+    (root / "debs").rename(debs)
+    for file in list(debs.iterdir()):
+        file.rename(file.with_name(file.name.replace("%", "-")))  # An HTTP server would decode the epoch's %3a.
+    (debs / "Packages").write_text(_run("apt-ftparchive", "packages", ".", directory=debs))
+    (root / "etc/apt/sources.list").write_text(f"deb [trusted=yes] {_INDEX_URL}/debs ./\n")
+    (root / "etc/pip.conf").write_text(f"[global]\nno-index = true\nfind-links = {_INDEX_URL}/wheels/\n")
+    (root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
+    archive = root.with_suffix(".tar")
+    _run("tar", "-C", root, "-cf", archive, ".")
+    _run("docker", "import", "--change=ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", archive, _BASE)
+    archive.unlink()
+    shutil.rmtree(root)
+
+
+def _download_wheels(source: Path, wheels: Path, packages: Sequence[str]) -> None:
+    python = _PYTHON_PREFIX / "bin/python"  # pip chooses wheels and evaluates markers for the Python that runs it
+    if not python.exists():
+        _run("micromamba", "create", "-y", "-q", "-p", _PYTHON_PREFIX, "-c", "conda-forge", "python=3.13", "pip")
+    download = python, "-m", "pip", "download", "--quiet", f"--dest={wheels}"
+    _run(*download, "--require-hashes", "-r", source / "requirements-runtime.lock")
+    _run(*download, "setuptools", *packages)
