@@ -25,7 +25,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 
 from ...framework import Context, Engine, Intent, System
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import CaveauError, Conflict, Unavailable
+from ...framework.errors import CaveauError, Conflict, InvalidRequest, Unavailable
 from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
@@ -217,33 +217,14 @@ class PasswordRotator(ABC, Generic[R]):
             return True
 
         if await self.engine.system.transact(check_schedule):
-            await self._retry_pending(name)
-            await self.rotate(name, unless=is_not_due)  # A request may have rotated it in the meantime.
+            # A request may have rotated it in the meantime.
+            await self.rotate(name, unless=is_not_due, is_scheduled=True)
             _log.info("the %s password of %s was rotated on schedule", self.kind, name)
 
-    async def _retry_pending(self, name: str) -> None:
-        """Retry the last pending rotation if the account does not accept its password.
-
-        Otherwise, pending passwords would pile up while the external system is not responding.
-        """
-
-        async def load_state(view: View) -> tuple[R | None, Sequence[str]]:
-            return await self.load_record(view, name), await self.pending.passwords(view, name)
-
-        async with self.lock(name):
-            record, pending = await self.engine.system.transact(load_state)
-            if (
-                record is None
-                or not pending
-                or await (await self.get_account(name, record)).accepts_password(pending[-1])
-            ):
-                return
-        event = self.rotation_event(name, record)
-        with notify_on_failure(self.engine.system, event.types, event.path, event.details):
-            await self.recover_rotation(Intent(self.kind, {"name": name, "password": pending[-1]}))
-
-    async def rotate(self, name: str, new: R | None = None, unless: Callable[[R], bool] | None = None) -> None:
-        """Set a new password on the account, and store it in the record.
+    async def rotate(
+        self, name: str, new: R | None = None, unless: Callable[[R], bool] | None = None, *, is_scheduled: bool = False
+    ) -> None:
+        """Give the account a password that has not been handed out, and store it in the record.
 
         ``new`` is a record that has not been stored yet; it is stored together with the password. Does nothing if the
         record has been deleted, or if ``unless`` returns True for it.
@@ -255,30 +236,75 @@ class PasswordRotator(ABC, Generic[R]):
                 return
             event = self.rotation_event(name, record)
             with notify_on_failure(system, event.types, event.path, event.details), self.rotation_guard(name):
+                record = await self._store_accepted_password(name, record)
+                # Storing a password completes a check-in, after which another client may have the account.
+                if record is None or (unless is not None and not is_scheduled and unless(record)):
+                    return
                 await self.check_rotatable(name, record)
-                account = await self.get_account(name, record)
-                password = await self.generate_password(name, record)
-                details = {"name": name, "password": password, **self.account_identity(record)}
-                async with system.intend(self.kind, details) as intent:
-                    await system.transact(lambda view: self.pending.add(view, name, password))
-                    try:
-                        await account.set_password(password)
-                    except UnverifiableRejection:
-                        await system.transact(lambda view: self.pending.remove(view, name, password))
-                        raise
-                    store = partial(self._store_password, name=name, old=record, password=password)
-                    stored = await system.transact(store, settles=intent)
-                    if stored is not None:
-                        self.on_rotated(name, account, stored)
+                if not await self._reuse_pending_password(name, record, is_scheduled=is_scheduled):
+                    await self._set_new_password(name, record)
+
+    async def _pending_passwords(self, name: str, record: R) -> list[str]:
+        if self.is_new(record):  # An earlier attempt to create a record of this name may have been for another account.
+            return []
+        return await self.engine.system.transact(lambda view: self.pending.passwords(view, name))
+
+    async def _store_accepted_password(self, name: str, record: R) -> R | None:
+        """If the account accepts a pending password, store it. Return the record, or None if it has been deleted."""
+        if not (pending := await self._pending_passwords(name, record)):
+            return record
+        password = await find_accepted_password(await self.get_account(name, record), pending)
+        if password is None:
+            return record
+        return await self.engine.system.transact(
+            partial(self._store_password, name=name, old=record, password=password)
+        )
+
+    async def _reuse_pending_password(self, name: str, record: R, *, is_scheduled: bool) -> bool:
+        """Set and store the password of an interrupted rotation. Returns False if a new password is needed.
+
+        The statement of that rotation may still arrive, for example from the previous active node, and would replace
+        any other password. Its intent still exists, so this attempt needs none.
+        """
+        if not (pending := await self._pending_passwords(name, record)):
+            return False
+        system, password = self.engine.system, pending[-1]
+        try:
+            is_set = await complete_rotation(await self.get_account(name, record), password, self.get_password(record))
+        except (AccountError, InvalidRequest):
+            if is_scheduled:  # Each retry would add another pending password.
+                raise
+            return False  # The system may object to this very password, which must not block all rotations.
+        if is_set:
+            await system.transact(partial(self._store_password, name=name, old=record, password=password))
+        else:
+            await system.transact(lambda view: self.pending.remove(view, name, password))
+        return is_set
+
+    async def _set_new_password(self, name: str, record: R) -> None:
+        system, account = self.engine.system, await self.get_account(name, record)
+        password = await self.generate_password(name, record)
+        details = {"name": name, "password": password, **self.account_identity(record)}
+        async with system.intend(self.kind, details) as intent:
+            await system.transact(lambda view: self.pending.add(view, name, password))
+            try:
+                await account.set_password(password)
+            except UnverifiableRejection:
+                await system.transact(lambda view: self.pending.remove(view, name, password))
+                raise
+            store = partial(self._store_password, name=name, old=record, password=password)
+            stored = await system.transact(store, settles=intent)
+            if stored is not None:
+                self.on_rotated(name, account, stored)
 
     async def recover_rotation(self, intent: Intent) -> None:
         """Recover an interrupted rotation, so that the record and the external system have the same password."""
         name, password = intent.details["name"], intent.details["password"]
         system = self.engine.system
 
-        async def load_if_pending(view: View) -> R | None:
+        async def load_if_unchanged(view: View) -> R | None:
             record = await self.load_record(view, name)
-            if record is None or password not in await self.pending.passwords(view, name):
+            if record is None:
                 return None
             same_account = all(
                 intent.details.get(key) in (None, value) for key, value in self.account_identity(record).items()
@@ -286,8 +312,8 @@ class PasswordRotator(ABC, Generic[R]):
             return record if same_account and await self.is_configured(view, record) else None
 
         async with self.lock(name):
-            record = await system.transact(load_if_pending)
-            if record is not None:
+            record = await system.transact(load_if_unchanged)
+            if record is not None and password in await system.transact(partial(self.pending.passwords, name=name)):
                 with self.rotation_guard(name):
                     completed = await complete_rotation(
                         await self.get_account(name, record), password, self.get_password(record)
@@ -295,7 +321,22 @@ class PasswordRotator(ABC, Generic[R]):
                 if completed:
                     await system.transact(partial(self._store_password, name=name, old=record, password=password))
                     return
+            elif record is not None and await self._has_arrived_late(name, record, password):
+                await system.transact(lambda view: self.pending.add(view, name, password))
+                # A later rotation was meant to invalidate this password, so it cannot stay.
+                with self.rotation_guard(name):
+                    if (record := await self._store_accepted_password(name, record)) is not None:
+                        await self._set_new_password(name, record)
+                return
             await system.transact(lambda view: self.pending.remove(view, name, password))
+
+    async def _has_arrived_late(self, name: str, record: R, password: str) -> bool:
+        """Return whether the ``password`` of an interrupted rotation has replaced that of a later one."""
+        stored = self.get_password(record)
+        if stored in ("", password):
+            return False
+        account = await self.get_account(name, record)
+        return not await account.accepts_password(stored) and await account.accepts_password(password)
 
     async def _store_password(self, view: View, name: str, old: R, password: str) -> R | None:
         """Store the new password, publish the rotation events, and return the updated record.

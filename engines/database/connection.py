@@ -92,6 +92,9 @@ class Connection(AutomatedRotation):
         """Return a copy of the connection that logs in as ``username``."""
         return replace(self, details={**self.details, "username": username, "password": password})
 
+    def with_password(self, password: str) -> Connection:
+        return replace(self, details={**self.details, "password": password})
+
     @property
     def rotation_settings(self) -> dict[str, Any]:
         """The settings for automatic rotation of the root password."""

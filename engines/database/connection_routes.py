@@ -19,7 +19,7 @@ from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from ...framework.vault_types import duration_problem, integer_problem
 from .. import passwords
-from ..accounts import Account, PasswordRotator, RotationEvent, find_accepted_password
+from ..accounts import Account, AccountError, PasswordRotator, RotationEvent, find_accepted_password
 from ..name_templates import render
 from .account import DatabaseAccount
 from .connection import Connection, connection_warnings, merge_details
@@ -82,12 +82,11 @@ class ConnectionRoutes(LeftoverRoutes):
         The connection is read outside the request's transaction. Otherwise, requests that use it would fail whenever
         its settings or its root password change.
         """
-        connection = await self.system.transact(lambda view: self.load_connection(view, name))
+        connection, pending = await self.system.transact(partial(self._load_with_pending, name=name))
         if connection.self_managed:
             return await self._connect_as(name, connection, user)
-        cached = self._servers.get(name)
-        if cached is not None and cached[0] == connection.plugin_settings:
-            return connection, cached[1]
+        if (server := await self._usable_server(name, connection, pending)) is not None:
+            return connection, server
         async with self.root.lock(name):  # An instance opened during a rotation would have the old password.
             return await self.connect_locked(name)
 
@@ -95,19 +94,42 @@ class ConnectionRoutes(LeftoverRoutes):
         """Return the connection and its plugin instance like ``connect``, for callers that hold the root rotation
         lock.
         """
-        connection = await self.system.transact(lambda view: self.load_connection(view, name))
+        connection, pending = await self.system.transact(partial(self._load_with_pending, name=name))
         if connection.self_managed:
             raise InvalidRequest(f"the connection {name!r} is self-managed, so it has no root user")
-        cached = self._servers.get(name)
-        if cached is None or cached[0] != connection.plugin_settings:
-            server = await self._open_with_valid_password(name, connection)
+        if (server := await self._usable_server(name, connection, pending)) is None:
+            opened_with, server = await self._open_with_valid_password(name, connection)
             vars(server)["report_leftover"] = partial(self.record_leftover, name)
             vars(server)["resolve_leftover"] = partial(self.remove_leftover, name)
             if server.config_error:  # An earlier release has stored it, and applications depend on the connection.
                 self._settings_job(name).fail(AdvanceNotice(server.config_error))
             self._close(name, _CLOSE_GRACE_SECONDS)  # its settings have changed
-            cached = self._servers[name] = connection.plugin_settings, server
-        return connection, cached[1]
+            self._servers[name] = opened_with.plugin_settings, server
+        return connection, server
+
+    async def _load_with_pending(self, view: View, name: str) -> tuple[Connection, list[str]]:
+        return await self.load_connection(view, name), await self.root.pending.passwords(view, name)
+
+    async def _usable_server(self, name: str, connection: Connection, pending: list[str]) -> DatabaseServer | None:
+        """Return the cached plugin instance, unless its settings or its root password are outdated.
+
+        The statement of an interrupted rotation can arrive at any time, so the root login is tested until its recovery.
+        """
+        if (cached := self._servers.get(name)) is None:
+            return None
+        settings, server = cached
+        if not pending:
+            return server if settings == connection.plugin_settings else None
+        candidates = [self.root.get_password(connection), *pending]
+        in_use = next((each for each in candidates if connection.with_password(each).plugin_settings == settings), None)
+        if in_use is None:
+            return None
+        candidates.remove(in_use)
+        with contextlib.suppress(AccountError):  # If the database is down, no password works.
+            root = DatabaseAccount(server, connection.root_user)
+            if not await root.accepts_password(in_use) and await find_accepted_password(root, candidates):
+                return None
+        return server
 
     def _settings_job(self, name: str) -> Job:
         return self.context.job(f"config/{name}", "database_setting")
@@ -143,23 +165,24 @@ class ConnectionRoutes(LeftoverRoutes):
             self._close(name, _CLOSE_GRACE_SECONDS)
             raise
 
-    async def _open_with_valid_password(self, name: str, connection: Connection) -> DatabaseServer:
+    async def _open_with_valid_password(self, name: str, connection: Connection) -> tuple[Connection, DatabaseServer]:
         """Open a plugin instance with the root password that works, which is a pending one after some failed
-        rotations.
+        rotations. Return it with the settings that it uses.
         """
         server = await self.open_plugin(connection)
         pending = await self.system.transact(lambda view: self.root.pending.passwords(view, name))
         if not pending:
-            return server
+            return connection, server
         try:
             password = await find_accepted_password(DatabaseAccount(server, connection.root_user), pending)
         except BaseException:
             await server.close()
             raise
         if password is None:
-            return server
+            return connection, server
         await server.close()
-        return await self.open_plugin(replace(connection, details={**connection.details, "password": password}))
+        connection = connection.with_password(password)
+        return connection, await self.open_plugin(connection)
 
     async def open_plugin(self, connection: Connection, *, new: bool = False) -> DatabaseServer:
         """Create an uncached instance of the connection's built-in or external plugin.
@@ -269,7 +292,7 @@ class ConnectionRoutes(LeftoverRoutes):
             elif "password" in details or raw is None:
                 server = await self.open_plugin(connection, new=connection.plugin_name != old.plugin_name)
             else:
-                server = await self._open_with_valid_password(p.name, connection)
+                _, server = await self._open_with_valid_password(p.name, connection)
             try:
                 _authorize_settings(req, server, is_new=connection.plugin_name != old.plugin_name)
                 if server.config_error:
@@ -407,7 +430,7 @@ class RootPasswordRotator(PasswordRotator[Connection]):
         return str(record.details.get("password") or "")
 
     def with_password(self, record: Connection, password: str, now: float) -> Connection:
-        return replace(record, details={**record.details, "password": password}, due=record.due_after(now))
+        return replace(record.with_password(password), due=record.due_after(now))
 
     def account_identity(self, record: Connection) -> Mapping[str, str]:
         return {"username": str(record.details.get("username") or "")}
