@@ -190,6 +190,12 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Apply the remedy in the database. Then dismiss this problem by running `caveau delete` with its path.",
         ends_with_role=True,
     ),
+    "ldap_leftover": ProblemKind(
+        "An LDAP directory has not confirmed a revocation",
+        "Check the accounts in the directory, remove what is left of them, and correct the role's deletion_ldif. Then "
+        "dismiss this problem by running `caveau delete` with its path.",
+        ends_with_role=True,
+    ),
     "irrevocable_leases": ProblemKind(
         "Leases are irrevocable",
         "List them with `caveau read sys/leases type=irrevocable`, fix the cause, and revoke them.",

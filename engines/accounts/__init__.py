@@ -1,7 +1,7 @@
 """Password rotation for accounts in external systems, such as database users and LDAP entries.
 
 ``pending`` stores new passwords until their rotation is complete. ``rotation`` rotates passwords on demand or on
-schedule, and recovers interrupted rotations.
+schedule, and recovers interrupted rotations. ``leftovers`` lists what a revocation has left as a problem.
 """
 
 from .pending import Account, AccountError, ChangeRejected, PendingPasswords, find_accepted_password

@@ -1,87 +1,21 @@
-"""Lists what revocations and rotations have left in a database as problems, until an operator dismisses them.
-
-They are stored, because the lease is gone, so no later attempt would report them again after a restart.
-"""
+"""``leftovers``: dismisses the problem about what revocations and rotations have left in a database."""
 
 from __future__ import annotations
 
-from contextlib import suppress
 from typing import Annotated
 
-import orjson
-
 from ...framework import Field, Params, Request, delete
-from ...framework.errors import CaveauError
-from ...framework.problems import AdvanceNotice, Job
-from ...framework.storage import View
-from ...framework.toolkit.intact_reads import get_intact
-from ..accounts import AccountEngine
-
-_FOLDER = "leftovers/"
-_MAX_USERNAMES = 10
+from ..accounts.leftovers import Leftovers
 
 
 class LeftoverParams(Params):
     name: Annotated[str, Field("Name of the connection.")]
 
 
-class LeftoverRoutes(AccountEngine):
-    """Each connection has one entry, with the latest usernames for each description."""
-
-    async def setup(self, storage: View) -> None:
-        await super().setup(storage)
-        for name in await storage.list(_FOLDER) if self.context.active else ():
-            self._report(name, orjson.loads(await get_intact(storage, _FOLDER + name) or b"{}"))
-
-    async def record_leftover(self, name: str, description: str, username: str) -> None:
-        """Never fails, because the database has already been changed."""
-
-        async def add(view: View) -> dict[str, list[str]]:
-            users: dict[str, list[str]] = orjson.loads(await get_intact(view, _FOLDER + name) or b"{}")
-            users[description] = [*dict.fromkeys([username, *users.get(description, ())])][: _MAX_USERNAMES + 1]
-            view.put(_FOLDER + name, orjson.dumps(users))
-            return users
-
-        users = {description: [username]}
-        with suppress(CaveauError):
-            users = await self.system.transact(add)
-        self._report(name, users)
-
-    async def remove_leftover(self, name: str, description: str, username: str) -> None:
-        """Never fails. A list that has been shortened stays, because it also stands for users that it does not name."""
-
-        async def remove(view: View) -> dict[str, list[str]] | None:
-            users: dict[str, list[str]] = orjson.loads(await get_intact(view, _FOLDER + name) or b"{}")
-            if username not in (names := users.get(description, [])) or len(names) > _MAX_USERNAMES:
-                return None
-            names.remove(username)
-            if users := {text: names for text, names in users.items() if names}:
-                view.put(_FOLDER + name, orjson.dumps(users))
-            else:
-                view.delete(_FOLDER + name)
-            return users
-
-        with suppress(CaveauError):
-            if users := await self.system.transact(remove):
-                self._report(name, users)
-            elif users is not None:
-                self._leftover_job(name).clear()
+class LeftoverRoutes(Leftovers):
+    leftover_problem_kind = "database_leftover"
 
     @delete("leftovers/{name}", not_in_vault=True)
     async def dismiss_leftovers(self, req: Request, p: LeftoverParams) -> None:
         """Dismiss the problem about the roles, sessions or unsaved changes that are left in a database."""
         self.clear_leftovers(req.storage, p.name)
-
-    def clear_leftovers(self, storage: View, name: str) -> None:
-        storage.delete(_FOLDER + name)
-        self._leftover_job(name).clear()
-
-    def _report(self, name: str, users: dict[str, list[str]]) -> None:
-        causes = [
-            f"{description}: {', '.join(names[:_MAX_USERNAMES])}" + " and others" * (len(names) > _MAX_USERNAMES)
-            for description, names in users.items()
-        ]
-        self._leftover_job(name).fail(AdvanceNotice("; ".join(causes) or "the details are damaged"))
-
-    def _leftover_job(self, name: str) -> Job:
-        return self.context.job(_FOLDER + name, "database_leftover")

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from typing import Any
 
-from ...framework import Intent, Lease, Request, Response, read, recover, renew, revoke
+from ...framework import Intent, Lease, Request, Response, delete, read, recover, renew, revoke
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, existing
-from ..accounts import ChangeRejected
+from ..accounts import AccountError, ChangeRejected
+from ..accounts.leftovers import Leftovers
 from ..failures import notify_on_failure
 from ..name_templates import render
 from .ldif import CreatedAccount, RenderedChange, parse
@@ -20,9 +21,12 @@ from .roles import DEFAULT_USERNAME_TEMPLATE, Role, RoleRoutes
 
 _DN_SPECIAL_CHARACTERS = re.compile(r'[,+"\\<>;=#\x00-\x1f]')  # Characters with a special meaning in DNs.
 _MEMBER_ATTRIBUTES = frozenset({"member", "uniquemember", "memberuid", "roleoccupant", "sudouser"})
+_UNKNOWN_ROLE = "unknown"  # for a lease from another server that does not name its role
 
 
-class CredentialRoutes(RoleRoutes):
+class CredentialRoutes(RoleRoutes, Leftovers):
+    leftover_problem_kind = "ldap_leftover"
+
     @read("creds/{name:nested}", writes=True, external=True)
     async def create_account(self, req: Request, p: NestedName) -> Response:
         """Create a dynamic account in the directory. It is deleted when its lease expires or is revoked."""
@@ -56,11 +60,14 @@ class CredentialRoutes(RoleRoutes):
             "deletion_ldif": role.deletion_ldif,
             "rollback_ldif": role.rollback_ldif,
             "fields": fields,
+            "added": _added_dns(changes),
             "created": _created_dns(changes),
             "memberships": _granted_memberships(changes),
             "joined": _added_members(changes),
         }
-        async with self.locks(f"creds/{username.lower()}"):
+        async with AsyncExitStack() as locks:
+            for account in sorted({username.lower(), *(member.lower() for _, _, member in internal["joined"])}):
+                await locks.enter_async_context(self.locks(f"creds/{account}"))
             await self._apply_creation(req, changes, internal)
         data = {"username": username, "password": password, "distinguished_names": [change.dn for change in changes]}
         return Response(data=data, lease=replace(lease, internal=internal))
@@ -70,13 +77,16 @@ class CredentialRoutes(RoleRoutes):
     ) -> None:
         """Record the creation intent, and apply the LDIF changes for a new account.
 
-        Raises InvalidRequest if an entry to add already exists, because a rollback would then delete it.
+        Fails if an entry or a membership to add already exists, because a rollback would then delete it.
         """
-        added = [change.dn for change in changes if change.kind == "add"]
+        added, memberships = _added_dns(changes), _new_memberships(changes)
         if existing_dn := await self.run_in_directory(lambda directory: directory.first_existing_dn(added)):
             raise InvalidRequest(
                 f"the entry {existing_dn!r} already exists: add {{{{random 10}}}} to username_template"
             )
+        if memberships and (held := await self.run_in_directory(lambda directory: directory.first_held(memberships))):
+            group, _, member = held
+            raise ChangeRejected(f"{member!r} is already a member of {group!r}, permanently or through another lease")
         await req.intend("creds", internal)
         await self.run_in_directory(lambda directory: directory.apply(changes))
 
@@ -94,12 +104,35 @@ class CredentialRoutes(RoleRoutes):
         """
         internal = lease.internal
         try:
-            await self._apply_deletion(internal["deletion_ldif"], internal)
+            unapplied = await self._apply_deletion(internal["deletion_ldif"], internal)
         except (ChangeRejected, InvalidRequest):
             role = await self._load_latest_role(internal["name"])
             if role is None or role.deletion_ldif == internal["deletion_ldif"]:
                 raise
-            await self._apply_deletion(role.deletion_ldif, internal)
+            unapplied = await self._apply_deletion(role.deletion_ldif, internal)
+        if unapplied and not await self._is_certainly_gone(internal):
+            description = f"the directory has not applied {' and '.join(unapplied)}, so these accounts may keep access"
+            username = internal["fields"].get("Username", "")
+            await self.record_leftover(internal["name"] or _UNKNOWN_ROLE, description, username)
+
+    async def _is_certainly_gone(self, internal: Mapping[str, Any]) -> bool:
+        """Return whether the account was created as an entry, and the directory has none of that name anywhere."""
+        added = internal.get("added")
+        if added is None:  # The lease is from 0.9.0 or earlier, or from another server.
+            creation = await self._current_creation(internal)
+            added = _added_dns(creation) and (internal.get("created") or _added_dns(creation))
+        # The entries below an account move with it, and may have names that other accounts use too.
+        parents = tuple(f",{dn.lower()}" for dn in added)
+        dns = [dn for dn in added if not dn.lower().endswith(parents)]
+        try:
+            return bool(dns) and not await self.run_in_directory(lambda directory: directory.has_entry_named_like(dns))
+        except AccountError:
+            return False
+
+    @delete("leftovers/{name:nested}", not_in_vault=True)
+    async def dismiss_leftovers(self, req: Request, p: NestedName) -> None:
+        """Dismiss the problem about the accounts of a role whose revocation the directory has not confirmed."""
+        self.clear_leftovers(req.storage, p.name)
 
     @recover("creds")
     async def roll_back_creation(self, req: Request, intent: Intent) -> None:
@@ -111,24 +144,56 @@ class CredentialRoutes(RoleRoutes):
         """Load a role outside the request's transaction, for the same reason as in ``require_config``."""
         return await self.system.transact(lambda view: self.role(view, name))
 
-    async def _apply_deletion(self, ldif: str, internal: Mapping[str, Any]) -> None:
-        """Render and apply a deletion or rollback LDIF for the account of a lease or intent. See ``Directory.undo``."""
+    async def _current_creation(self, internal: Mapping[str, Any]) -> list[RenderedChange]:
+        """Return what the role would now create for the account of a lease, or nothing if that is unknown."""
+        if role := await self._load_latest_role(internal["name"]):
+            with suppress(InvalidRequest):
+                return _render_ldif(role.creation_ldif, {"Password": "", **internal["fields"]}, self.clock.time())
+        return []
+
+    async def _apply_deletion(self, ldif: str, internal: Mapping[str, Any]) -> list[str]:
+        """Render and apply a deletion or rollback LDIF for the account of a lease or intent. See ``Directory.undo``.
+
+        Returns a description of each record that the directory has not applied.
+        """
         fields, now = {"Password": "", **internal["fields"]}, self.clock.time()
         changes, created = _render_ldif(ldif, fields, now), internal.get("created", [])
         joined = internal.get("joined", [])
-        if not created and (role := await self._load_latest_role(internal["name"])):  # from 0.8.0 or another server
-            with suppress(InvalidRequest):
-                creation = _render_ldif(role.creation_ldif, fields, now)
-                created, joined = _created_dns(creation), _added_members(creation)
+        if not created and (creation := await self._current_creation(internal)):  # from 0.8.0 or another server
+            created, joined = _created_dns(creation), _added_members(creation)
         account = CreatedAccount(
             fields.get("Username", ""), fields["Password"], created, internal.get("memberships", ()), joined
         )
-        await self.run_in_directory(lambda directory: directory.undo(changes, account))
+        unapplied = await self.run_in_directory(lambda directory: directory.undo(changes, account))
+        # The template of a DN is the same for all accounts, so that they share one description.
+        templates = {change.dn: record.dn.template for change, record in zip(changes, parse(ldif), strict=True)}
+        return list(dict.fromkeys(_describe(change, templates[change.dn]) for change in unapplied))
+
+
+def _describe(change: RenderedChange, dn: str) -> str:
+    """Describe a record without its values, which may be passwords."""
+    parts = ", ".join(f"{operation}: {attribute}" for operation, attribute, _ in change.parts)
+    return f"the {change.kind} record for {dn!r}" + (f" ({parts})" if parts else "")
+
+
+def _added_dns(changes: Sequence[RenderedChange]) -> list[str]:
+    return [change.dn for change in changes if change.kind == "add"]
 
 
 def _created_dns(changes: Sequence[RenderedChange]) -> list[str]:
     """Return the entries that a creation adds or, if it adds none, those that it changes."""
-    return [change.dn for change in changes if change.kind == "add"] or [change.dn for change in changes]
+    return _added_dns(changes) or [change.dn for change in changes]
+
+
+def _new_memberships(changes: Sequence[RenderedChange]) -> list[list[str]]:
+    """Return the memberships that a creation adds to existing groups, unless it also removes members from them."""
+    emptied = {
+        change.dn.lower()
+        for change in changes
+        if change.kind != "modify"
+        or any(operation != "add" and name.lower() in _MEMBER_ATTRIBUTES for operation, name, _ in change.parts)
+    }
+    return [membership for membership in _added_members(changes) if membership[0].lower() not in emptied]
 
 
 def _granted_memberships(changes: Sequence[RenderedChange]) -> list[list[str]]:

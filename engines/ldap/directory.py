@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterable, Sequence
 
 import ldap3
@@ -16,10 +17,13 @@ from .ldif import CreatedAccount, RenderedChange, names_changed_entry
 _MODIFY_OPERATIONS = {"add": ldap3.MODIFY_ADD, "delete": ldap3.MODIFY_DELETE, "replace": ldap3.MODIFY_REPLACE}
 _NO_SUCH_ATTRIBUTE = 16
 _NO_SUCH_OBJECT = 32
-_UNSUPPORTED = (2, 53)  # protocolError, unwillingToPerform
+_UNWILLING_TO_PERFORM = 53
+_UNSUPPORTED = (2, _UNWILLING_TO_PERFORM)  # the former is protocolError
 _VALUE_CODES = (_NO_SUCH_ATTRIBUTE, 20)  # the latter is attributeOrValueExists
 _NOTHING_TO_CHANGE_CODES = (*_VALUE_CODES, _NO_SUCH_OBJECT, 68)
 """Result codes (RFC 4511, appendix A) which mean that the value or entry does not exist, or already exists."""
+_FIRST_NAME = re.compile(r"([\w.-]+) *=((?:\\.|[^\\,+])+)")
+_DN_ESCAPE = re.compile(rb"\\(?:([0-9A-Fa-f]{2})|(.))")
 
 
 class Directory(DirectoryConnection):
@@ -94,11 +98,36 @@ class Directory(DirectoryConnection):
                 if self._apply(change):
                     raise DirectoryError(f"{change.kind} of {change.dn!r} failed: {self.result}")
 
-    def undo(self, changes: Sequence[RenderedChange], account: CreatedAccount) -> None:
+    def first_held(self, memberships: Iterable[Sequence[str]]) -> Sequence[str] | None:
+        """Return the first group, attribute and value that exists. A group that cannot be searched has none."""
+        with self.connected():
+            self._bind_as_root()
+            for membership in memberships:
+                with contextlib.suppress(DirectoryError):
+                    if self._has_member(*membership):
+                        return membership
+            return None
+
+    def has_entry_named_like(self, dns: Iterable[str]) -> bool:
+        """Return whether any naming context has an entry with the name (RDN) of one of ``dns``.
+
+        Raises DirectoryError unless all of them can be searched.
+        """
+        with self.connected():
+            self._bind_as_root()
+            root_entries = self.search("", MATCH_ALL_FILTER, ["namingContexts"], ldap3.BASE)
+            contexts = [name for _, attributes in root_entries for name in attributes.get("namingcontexts", ())]
+            if not contexts:
+                raise DirectoryError("the directory does not list its naming contexts")
+            search_filter = f"(|{''.join(map(_name_filter, dns))})"
+            return any(self.search(context.decode(errors="replace"), search_filter, []) for context in contexts)
+
+    def undo(self, changes: Sequence[RenderedChange], account: CreatedAccount) -> list[RenderedChange]:
         """Apply all changes that remove an account, continuing after failures. Then raise DirectoryError if any failed.
 
         A change that finds nothing to change is either repeated, as after a crash, or wrong. The directory returns the
-        same error for both, so it counts as done only if it names what was created, or if all of that is gone.
+        same error for both. This raises for some that are evidently wrong, and returns the others, or their parts, for
+        the caller to report. Do not add further guesses: they break harmless templates, and still miss wrong ones.
         """
         with self.connected():
             self._bind_as_root()
@@ -106,7 +135,7 @@ class Directory(DirectoryConnection):
             if errors := [error for _, code, error in unapplied if code not in _NOTHING_TO_CHANGE_CODES]:
                 raise DirectoryError("; ".join(errors))
             if not unapplied:
-                return
+                return []
             self._check_memberships_ended(account.memberships)
             doubts = [error for change, code, error in unapplied if not _names_account(change, code, account, changes)]
             remaining = self._remaining_entries(account)
@@ -131,20 +160,36 @@ class Directory(DirectoryConnection):
             values = [value for change, _, _ in unapplied for value in _values(change)]
             if account.password in filter(None, values) and any(self.bind(dn, account.password) for dn in remaining):
                 raise DirectoryError(f"{remaining[0]!r} can still log in: check deletion_ldif")
+            return [change for change, _, _ in unapplied]
+
+    def _has_member(self, group: str, attribute: str, member: str) -> bool:
+        return bool(self._canonical_dn(group, f"({attribute}={escape_filter_chars(member)})"))
 
     def _check_memberships_ended(self, memberships: Sequence[Sequence[str]]) -> None:
         for group, attribute, member in memberships:
-            if self._canonical_dn(group, f"({attribute}={escape_filter_chars(member)})"):
+            if self._has_member(group, attribute, member):
                 raise DirectoryError(f"{member!r} is still a member of {group!r}: check deletion_ldif")
 
     def _apply_each_part(self, change: RenderedChange) -> list[tuple[RenderedChange, int, str]]:
         """Apply a change, and return it or its parts that were not applied, each with a result code and a message."""
         if not (code := self._apply(change)):
             return []
+        error = f"{change.kind} of {change.dn!r} failed: {self.result}"
+        # Samba and Active Directory return this code, and not noSuchAttribute, for the removal of a non-member.
+        if code == _UNWILLING_TO_PERFORM and self._removes_non_member(change):
+            code = _NO_SUCH_ATTRIBUTE
         # The directory rejects a whole modification if one of its parts is already in effect.
         if change.kind == "modify" and code in _VALUE_CODES and len(parts := change.split()) > 1:
             return [outcome for part in parts for outcome in self._apply_each_part(part)]
-        return [(change, code, f"{change.kind} of {change.dn!r} failed: {self.result}")]
+        return [(change, code, error)]
+
+    def _removes_non_member(self, change: RenderedChange) -> bool:
+        return any(
+            not self._has_member(change.dn, name, member.decode(errors="replace"))
+            for operation, name, members in change.parts
+            if (operation, name.lower()) == ("delete", "member")
+            for member in members
+        )
 
     def _remaining_entries(self, account: CreatedAccount) -> list[str]:
         if account.dns or not self._config.userdn:
@@ -228,6 +273,14 @@ class Directory(DirectoryConnection):
                 changes.setdefault(name, []).append((_MODIFY_OPERATIONS[operation], list(values)))
             self.connection.modify(change.dn, changes)
         return int(self.connection.result["result"])
+
+
+def _name_filter(dn: str) -> str:
+    """Return a search filter for the first attribute and value of a DN, which has other escapes (RFC 4514)."""
+    if (match := _FIRST_NAME.match(dn)) is None:
+        raise DirectoryError(f"{dn[:256]!r} is not a DN")
+    value = _DN_ESCAPE.sub(lambda escape: escape[2] or bytes.fromhex(escape[1].decode()), match[2].encode())
+    return f"({match[1]}={escape_filter_chars(value.decode(errors='replace').strip())})"
 
 
 def _values(change: RenderedChange) -> list[str]:

@@ -46,7 +46,10 @@ _MAX_LEASES: Final = 1000  # The response waits for at most this many leases to 
 _LEASE_WAIT_SECONDS: Final = 20.0  # well below the timeout of clients
 _CONCURRENT_REVOCATIONS: Final = 8
 _PENDING_REASON: Final = "its revocation has not finished yet, and continues in the background"
-_LEFTOVER_WARNING: Final = "A database may still have open sessions or a role of this account. Run: caveau status"
+_LEFTOVER_WARNINGS: Final = {
+    "database_leftover": "A database may still have open sessions or a role of this account. Run: caveau status",
+    "ldap_leftover": "An LDAP account of this user may still have access. Run: caveau status",
+}
 
 Remaining = list[dict[str, str]]
 """The items that were not revoked, each with a ``kind``, a ``name`` (empty if the caller may not see it) and a
@@ -64,7 +67,7 @@ class OffboardingRoutes(RouteGroup):
         be allowed to delete the entity, and to use auth/token/revoke-accessor.
 
         Each item of not_revoked has a reason, and a kind: lease, login, oidc_client, batch_tokens or join_codes.
-        leftovers is present if a database of its leases has a problem, such as sessions that could not be closed.
+        leftovers is present if a database or directory of its leases has a problem, such as open sessions.
         The response waits up to 20 seconds for the first 1,000 leases. Deleting the userpass users and listing secrets
         (which needs sys/internal/acl/who-can) are skipped and reported if the caller may not do so.
         The account of a former login is only reported, because it may be somebody else's by now.
@@ -215,10 +218,11 @@ class Offboarding:
             await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
         report.update(not_revoked=[*remaining, *pending.values()], revoked_leases=len(leases) - len(pending))
         # The background revocation may have come first, so only the list of problems has the outcome.
-        mounts = [path.rpartition("leftovers/")[0] for path in self.store.problems.of_kind("database_leftover")]
         paths = {namespace.id: namespace.path for namespace in self.routing.tree}
-        if any((paths.get(namespace_id, "") + id_).startswith(tuple(mounts)) for namespace_id, id_ in leases):
-            report["leftovers"] = [_LEFTOVER_WARNING]
+        for kind, warning in _LEFTOVER_WARNINGS.items():
+            mounts = tuple(path.rpartition("leftovers/")[0] for path in self.store.problems.of_kind(kind))
+            if any((paths.get(namespace_id, "") + id_).startswith(mounts) for namespace_id, id_ in leases):
+                report.setdefault("leftovers", []).append(warning)
 
 
 async def readable_secrets(req: CoreRequest, store: Store, entity: Entity) -> tuple[list[str], list[str]]:

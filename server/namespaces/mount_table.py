@@ -19,7 +19,7 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit, unsettled_names
 from ..access.expiry.expiry import Expiry
-from ..access.leases.abandoned import abandon_unfinished_work
+from ..access.leases.abandoned import abandon_leftovers, abandon_unfinished_work
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.leases.revocations import Revocations
 from ..access.policy.policies import PolicyStore
@@ -329,6 +329,7 @@ class MountTable:
             if has_leases(mount):
                 await self._revocations.revoke_or_abandon(entry.point.rstrip("/"), "its mount was disabled")
             await self.retire_plugin(mount, "its mount was disabled")
+            await abandon_leftovers(self._store, self._namespace, entry.point, "their mount was disabled")
         finally:
             if mount is not None:
                 self._router.drop_former(entry.point)

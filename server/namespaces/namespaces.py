@@ -26,7 +26,7 @@ from ...framework.toolkit.intact_reads import IntactView
 from ...storage.barrier import Barrier
 from ...storage.store import MAX_ATTEMPTS, Store, Transaction
 from ...storage.transaction import on_commit
-from ..access.leases.abandoned import report_abandoned
+from ..access.leases.abandoned import abandon_leftovers, report_abandoned
 from ..access.leases.lease import namespace_id_of
 from ..access.leases.revocations import schedule_token_lease_revocation
 from ..access.requests.request import LogicalRequest
@@ -324,6 +324,7 @@ class Namespaces(SharedServices):
                 for mount in tenant.router:
                     await tenant.mounts.retire_plugin(mount, "its namespace was deleted")
                 await tenant.intents.discard_for_mount()
+                await abandon_leftovers(self.store, namespace, "", "their namespace was deleted")
             finally:  # also if the server is being sealed
                 await tenant.close()
             self.leases.pop(namespace.prefix, None)

@@ -44,6 +44,16 @@ async def abandon_unfinished_work(store: Store, namespace: Namespace, id_: str, 
     await report_abandoned(store)
 
 
+async def abandon_leftovers(store: Store, namespace: Namespace, point: str, reason: str) -> None:
+    """Keep listing the unconfirmed LDAP revocations of a mount ("": of all mounts) whose own problems end with it."""
+    for subject, problem in list(store.problems.of_kind("ldap_leftover").items()):
+        if subject.startswith(namespace.path + point):
+            record = {"lease_id": subject, "name": "accounts", "reason": f"{reason}, and {problem.cause}"}
+            # The cause is part of the key, because a later mount at the same path can have other accounts.
+            await store.change({abandoned_key(namespace, _checksum([subject, problem.cause])): orjson.dumps(record)})
+            await report_abandoned(store)
+
+
 def _account_name(lease: LeaseEntry) -> str:
     template_fields = lease.internal.get("fields")  # of LDAP
     fields = {**lease.internal, **(template_fields if isinstance(template_fields, dict) else {})}

@@ -139,6 +139,36 @@ async def test_dynamic_account(accounts):
     assert not await accounts.login(name, response.data["password"])
 
 
+LEAVE = f"dn: CN=Guests,CN=Builtin,{BASE}\nchangetype: modify\ndelete: member\nmember: CN={{{{.Username}}}},{USERS}\n-"
+
+
+@pytest.mark.parametrize(
+    "records", [[DELETION], [LEAVE, DELETION], [DELETION, LEAVE], [LEAVE, LEAVE, DELETION, LEAVE, DELETION]]
+)
+async def test_an_ordinary_or_repeated_revocation_is_no_problem(accounts, records):
+    role = {"creation_ldif": CREATION, "deletion_ldif": "\n\n".join(records), "username_template": "app-{{random 12}}"}
+    await accounts("update", "role/web", role)
+    response = await accounts.server.call("read", "ldap/creds/web")
+    await accounts.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert not await accounts.login(f"{response.data['username']}@{REALM}", response.data["password"])
+    assert not accounts.server.core.problems.current()
+
+
+async def test_a_moved_account_is_a_problem(accounts):
+    role = {"creation_ldif": CREATION, "deletion_ldif": DELETION, "username_template": "app-{{random 12}}"}
+    await accounts("update", "role/web", role)
+    response = await accounts.server.call("read", "ldap/creds/web")
+    name = response.data["username"]
+
+    def move():
+        with administrator(accounts.samba) as admin:
+            assert admin.modify_dn(f"CN={name},{USERS}", f"CN={name}", new_superior=f"CN=Computers,{BASE}")
+
+    await asyncio.to_thread(move)
+    await accounts.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+    assert name in accounts.server.core.problems.of_kind("ldap_leftover")["ldap/leftovers/web"].cause
+
+
 async def test_a_library(accounts):
     await accounts.add("svc")
     await accounts("update", "library/ops", service_account_names=f"svc@{REALM}")
