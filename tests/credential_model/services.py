@@ -8,12 +8,12 @@ import socket
 import socketserver
 import threading
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 import ldap3
 import redis
-from caveau.tests.auth.directory import BASE, GROUPS, MANAGER, MANAGER_PASSWORD, directory
+from caveau.tests.auth.directory import BASE, GROUPS, MANAGER, MANAGER_PASSWORD, PEOPLE, directory
 from caveau.tests.support.databases import redis_server
 from caveau.tests.support.postgresql import cluster
 
@@ -30,6 +30,21 @@ _DELETIONS = {
     "mistyped": f"{_MEMBERSHIP % 'delete'}\ndn: {_ACCOUNT.replace('services', 'service')}\nchangetype: delete",
 }
 BROKEN_ROLE = "mistyped"
+_MAX_DELAY_SECONDS = 120
+FIRST_PASSWORD = "first"
+
+
+class Delay:
+    """A message that is held back on its way to a service."""
+
+    def __init__(self, markers: tuple[bytes, ...]) -> None:
+        self.markers = markers
+        self.is_held, self.may_arrive, self.has_arrived = threading.Event(), threading.Event(), threading.Event()
+
+    def deliver(self) -> None:
+        """Let the message arrive, and wait until the service has responded."""
+        self.may_arrive.set()
+        assert self.has_arrived.wait(_MAX_DELAY_SECONDS)
 
 
 class Gate(socketserver.ThreadingTCPServer):
@@ -40,10 +55,27 @@ class Gate(socketserver.ThreadingTCPServer):
     def __init__(self, port: int) -> None:
         super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.port, self.is_up, self._upstream, self._clients = self.server_address[1], True, port, set()
+        self._delays: list[Delay] = []
+
+    def delay(self, *markers: bytes) -> Delay:
+        """Hold back the next message to the service that contains all of ``markers``."""
+        self._delays.append(delay := Delay(markers))
+        return delay
+
+    def _take_delay(self, data: bytes) -> Delay | None:
+        delay = next((each for each in self._delays if all(marker in data for marker in each.markers)), None)
+        if delay is not None:
+            self._delays.remove(delay)
+        return delay
 
     def set_up(self, is_up: bool) -> None:
         self.is_up = is_up
-        for client in () if is_up else list(self._clients):
+        if not is_up:
+            self.close_connections()
+
+    def close_connections(self) -> None:
+        """A delayed message is still delivered."""
+        for client in list(self._clients):
             with contextlib.suppress(OSError):
                 client.shutdown(socket.SHUT_RDWR)
 
@@ -57,13 +89,24 @@ class Gate(socketserver.ThreadingTCPServer):
                 source = select.select(list(other), [], [])[0][0]
                 if not (data := source.recv(1 << 16)):
                     break
+                if source is request and (delay := self._take_delay(data)):
+                    delay.is_held.set()
+                    delay.may_arrive.wait(_MAX_DELAY_SECONDS)
+                    upstream.sendall(data)
+                    upstream.recv(1 << 16)
+                    delay.has_arrived.set()
+                    break
                 other[source].sendall(data)
         self._clients.discard(request)
 
 
 @dataclass(frozen=True)
 class Service:
-    """``settings`` are the writes that configure a mount, and ``role_path`` is that of its roles."""
+    """``settings`` are the writes that configure a mount, and ``role_path`` is that of its roles.
+
+    ``add_account`` creates an account with ``FIRST_PASSWORD``, and ``move`` moves one to another place. Both bypass
+    Caveau.
+    """
 
     engine: str
     gate: Gate
@@ -71,6 +114,8 @@ class Service:
     role_path: str
     roles: dict[str, dict]
     accepts: Callable[[str, str], bool]
+    add_account: Callable[[str], None] | None = None
+    move: Callable[[str], None] | None = None
 
 
 @contextlib.contextmanager
@@ -102,7 +147,10 @@ def postgresql_service() -> Iterator[Service]:
         url = server.url("postgres").replace(f":{server.port}/", f":{gate.port}/") + "?sslmode=disable"
         connection = {"plugin_name": "postgresql-database-plugin", "connection_url": url}
         # Without VALID UNTIL, only a revocation ends the user.
-        yield _database(gate, connection, """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'""", accepts)
+        service = _database(gate, connection, """CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}'""", accepts)
+        yield replace(
+            service, add_account=lambda name: server.psql(f"CREATE ROLE {name} LOGIN PASSWORD '{FIRST_PASSWORD}'")
+        )
 
 
 @contextlib.contextmanager
@@ -126,14 +174,26 @@ def redis_service() -> Iterator[Service]:
 @contextlib.contextmanager
 def ldap_service(home: Path) -> Iterator[Service]:
     with directory(home) as server, _gate(server.port) as gate:
+        places = {}  # of the moved accounts
+
+        def add_account(name):
+            with server.admin() as admin:
+                values = {"cn": name, "sn": name, "userPassword": FIRST_PASSWORD}
+                assert admin.add(f"uid={name},{_PLACE}", "inetOrgPerson", values), admin.result
+
+        def move(name):
+            with server.admin() as admin:
+                assert admin.modify_dn(f"uid={name},{_PLACE}", f"uid={name}", new_superior=PEOPLE), admin.result
+            places[name] = PEOPLE
 
         def accepts(username, password):
             address = ldap3.Server(server.url, get_info=ldap3.NONE)
-            connection = ldap3.Connection(address, f"uid={username},{_PLACE}", password)
+            connection = ldap3.Connection(address, f"uid={username},{places.get(username, _PLACE)}", password)
             is_bound = connection.bind()
             connection.unbind()
             return is_bound
 
         config = {"url": f"ldap://127.0.0.1:{gate.port}", "binddn": MANAGER, "bindpass": MANAGER_PASSWORD}
+        config |= {"userdn": _PLACE, "userattr": "uid"}
         roles = {name: {"creation_ldif": _CREATION, "deletion_ldif": ldif} for name, ldif in _DELETIONS.items()}
-        yield Service("ldap", gate, {"config": config}, "role", roles, accepts)
+        yield Service("ldap", gate, {"config": config}, "role", roles, accepts, add_account, move)

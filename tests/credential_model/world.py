@@ -14,6 +14,7 @@ from .services import BROKEN_ROLE, Service
 
 _NAMESPACES = ("", "team/")
 _ENDINGS = ("revoke", "expire", "revoke_token", "offboard", "disable", "delete_namespace", "restore")
+_MOVE_PROBABILITY = 0.4
 
 
 @dataclass
@@ -25,11 +26,14 @@ class Credential:
     lease_id: str
     username: str
     password: str
+    is_moved: bool = False
     ending: str = ""  # the last operation that was meant to end it
 
 
 class World:
-    """Without ``has_faults``, no service goes down, no role is broken, and no restore discards a lease."""
+    """Without ``has_faults``, no service goes down, no role is unusual, no account is moved, and no restore discards
+    a lease.
+    """
 
     def __init__(self, server, services: dict[str, Service], seed: int, *, has_faults: bool) -> None:
         self.services, self.random, self.has_faults = services, random.Random(seed), has_faults
@@ -60,6 +64,10 @@ class World:
         if ending == "restore" and not self.has_faults:  # The restore brings back leases whose users are gone.
             snapshot = self._snapshot()
             self._revoke(issued)
+        for credential in issued if self.has_faults and ending != "expire" else ():
+            if (move := self.services[credential.service].move) and self.random.random() < _MOVE_PROBABILITY:
+                move(credential.username)
+                credential.is_moved = True
         self.history.append(f"{ending} in {namespace or 'root'} with {down} down")
         for name in down:
             self.services[name].gate.set_up(False)
@@ -100,7 +108,7 @@ class World:
         for credential in credentials:
             namespace = self.random.choice(["", credential.namespace])  # The ID alone must suffice.
             reply = self.api.call("POST", f"{namespace}sys/leases/revoke", {"lease_id": credential.lease_id})
-            if reply.ok and self._works(credential):
+            if reply.ok and self._works(credential) and credential.username not in self._reported():
                 where = "by its ID alone" if namespace != credential.namespace else f"with the role {credential.role}"
                 self._violation(f"a revocation {where} succeeds, and the credential works", credential)
                 self.api.call("POST", f"{credential.namespace}sys/leases/revoke", {"lease_id": credential.lease_id})
@@ -115,20 +123,26 @@ class World:
     def _check(self, credentials: list[Credential]) -> None:
         # A lease is deleted after its account, or together with the report, so this order has no race.
         without_lease = [credential for credential in credentials if not self._lease(credential)]
-        problems = self.api.read("sys/problems")["problems"]
-        named = " ".join(problem["cause"] for problem in problems)
-        if any(problem["kind"] == "abandoned_credentials" for problem in problems):  # It names only the first ones.
-            named += str(self.api.read("sys/problems/abandoned-credentials"))
+        named = self._reported()
         for credential in without_lease:
             if credential.username not in named and self._works(credential):
                 cause = (
                     credential.ending if credential.role == "app" else f"a revocation with the role {credential.role}"
                 )
                 self._violation(f"after {cause}, a credential works without a lease or a problem", credential)
-        if problems and not self.has_faults:
-            self.violations["a healthy run raises a problem"] = str(problems)
+        if named and not self.has_faults:
+            self.violations["a healthy run raises a problem"] = named
+
+    def _reported(self) -> str:
+        """Return the text of all problems."""
+        problems = self.api.read("sys/problems")["problems"]
+        text = " ".join(problem["cause"] for problem in problems)
+        if any(problem["kind"] == "abandoned_credentials" for problem in problems):  # It names only the first ones.
+            text += str(self.api.read("sys/problems/abandoned-credentials"))
+        return text
 
     def _violation(self, kind: str, credential: Credential) -> None:
+        kind += " (its entry was moved)" * credential.is_moved
         self.violations.setdefault(kind, f"{credential.lease_id} after {self.history}")
 
     def _has_settled(self, credential: Credential) -> bool:
@@ -160,7 +174,7 @@ class World:
 
     def _issue(self, name: str, namespace: str, user: dict, ttl: str) -> Credential:
         service = self.services[name]
-        role = self.random.choice([role for role in service.roles if self.has_faults or role != BROKEN_ROLE])
+        role = self.random.choice([role for role in service.roles if self.has_faults or role == "app"])
         self.api.write(f"{namespace}{name}/{service.role_path}/{role}", {**service.roles[role], "default_ttl": ttl})
         reply = self.api.require("GET", f"{namespace}{name}/creds/{role}", token=user["client_token"])
         login = reply.data["username"], reply.data["password"]
