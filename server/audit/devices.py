@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger(__name__)
 
-_DEVICE_PREFIX: Final = "core/audit/device/"
+DEVICE_PREFIX: Final = "core/audit/device/"
 HEADERS_KEY: Final = "core/audit/headers"
 _DEFAULT_HEADERS: Final = {"correlation-id": False, "user-agent": False, "x-correlation-id": False}
 _SALT_BYTES: Final = 32
@@ -54,7 +54,7 @@ class Entry(StoredRecord):
 
     @property
     def key(self) -> str:
-        return _DEVICE_PREFIX + quote(self.path.rstrip("/"), safe="")
+        return DEVICE_PREFIX + quote(self.path.rstrip("/"), safe="")
 
     @property
     def file(self) -> str:
@@ -132,7 +132,7 @@ class Devices:
 
     async def _read_stored_entries(self, view: ReadView) -> list[Entry]:
         """Return the stored configuration entries of all audit devices."""
-        raw_entries = [await view.get(_DEVICE_PREFIX + name) for name in await view.list(_DEVICE_PREFIX)]
+        raw_entries = [await view.get(DEVICE_PREFIX + name) for name in await view.list(DEVICE_PREFIX)]
         return [Entry.load(raw) for raw in raw_entries if raw is not None]
 
     async def reload(self, config: ServerConfig, tenant: Tenant | None) -> None:

@@ -18,14 +18,30 @@ from ....storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ....storage.snapshots import Archive, State
 from ....storage.snapshots.archive import SUMS_KEY
 from ...access.leases.lease import LOCKDOWN_TIME_KEY
+from ...audit.devices import DEVICE_PREFIX, Entry
 from ...mounts.layout import CLUSTER_KEY, ROOT, stored_namespaces
 from ...mounts.mounts import stored_mounts
 from ...seal.unseal import SealCore
+from .accounts import MACHINE_AUTH_TYPES, revoked_entities, rotated_passwords, unconfirmed_revocations
 from .records import CONFIG_PREFIX, Schedule
 
 LOCKDOWN = "lockdown"
-_MACHINE_AUTH_TYPES = ("approle", "kubernetes")
-_MAX_NAMED_MACHINES = 20
+_MAX_NAMES = 20
+_SENTENCES = {
+    "machines": "These machines can log in again: {}.",
+    "entities": (
+        "These users and machines have the access of the snapshot again: {}. If you have offboarded, reset or locked "
+        "out one of them since, repeat that."
+    ),
+    "passwords": (
+        "These records have the snapshot's password, which has been replaced since: {}. Set each root password in its "
+        "database, directory or broker, and write it to its config. Then rotate the others."
+    ),
+    "leftovers": "The directory has not confirmed the revocation of these accounts, so check them: {}.",
+    "audit devices": (
+        "These audit devices are gone, and have not logged the response to the restore: {}. Enable them again."
+    ),
+}
 
 
 class DecryptedView:
@@ -66,7 +82,11 @@ async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
             if last and last != saved_last and (has_its_keys or saved_last < last):
                 undone[LOCKDOWN] = "A lockdown is undone, so the leaked keys and tokens work again. Repeat it."
             undone |= await _keys(archive, state, seal)
-            undone |= _machines(await _machine_names(saved) - await _machine_names(running))
+            undone |= _describe("machines", await _machine_names(saved) - await _machine_names(running))
+            undone |= _describe("entities", await revoked_entities(running, saved))
+            undone |= _describe("passwords", await rotated_passwords(running, saved))
+            undone |= _describe("leftovers", await unconfirmed_revocations(running, saved))
+        undone |= _describe("audit devices", await _lost_audit_devices(running, saved))
         undone |= await _schedules(running, saved, is_same_cluster)
     except StoreError as error:
         undone["comparison"] = f"Check the keys, schedules and machines, which could not be compared: {error}."
@@ -150,13 +170,19 @@ async def _machine_names(view: ReadView) -> set[str]:
         f"{name} ({namespace.path}{mount.point})"
         for namespace in (ROOT, *await stored_namespaces(view))
         for mount in await stored_mounts(view, namespace.prefix)
-        if mount.table == "auth" and mount.type in _MACHINE_AUTH_TYPES
+        if mount.table == "auth" and mount.type in MACHINE_AUTH_TYPES
         for name in await view.list(f"{namespace.prefix}{mount.storage_prefix}role/")
     }
 
 
-def _machines(returning: set[str]) -> dict[str, str]:
-    names = ", ".join(sorted(returning)[:_MAX_NAMED_MACHINES])
-    if len(returning) > _MAX_NAMED_MACHINES:
-        names += f" and {len(returning) - _MAX_NAMED_MACHINES} more"
-    return {f"machines {names}": f"These machines can log in again: {names}."} if names else {}
+async def _lost_audit_devices(running: ReadView, saved: ReadView) -> set[str]:
+    lost = {*await running.list(DEVICE_PREFIX)} - {*await saved.list(DEVICE_PREFIX)}
+    devices = [Entry.load(raw) for name in lost if (raw := await running.get(DEVICE_PREFIX + name))]
+    return {device.path for device in devices if not device.declared}  # The configuration adds the others again.
+
+
+def _describe(kind: str, names: set[str]) -> dict[str, str]:
+    text = ", ".join(sorted(names)[:_MAX_NAMES])
+    if len(names) > _MAX_NAMES:
+        text += f" and {len(names) - _MAX_NAMES} more"
+    return {f"{kind} {text}": _SENTENCES[kind].format(text)} if names else {}

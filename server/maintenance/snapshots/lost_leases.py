@@ -18,6 +18,7 @@ from ...access.leases.lease import LeaseEntry
 from ...mounts import plugins
 from ...mounts.layout import ROOT, Namespace, stored_namespaces
 from ...mounts.mounts import MountEntry, stored_mounts
+from .accounts import current_check_outs
 
 _log = logging.getLogger("caveau.server.snapshots.lost_leases")
 _REASON = "a restore has discarded its lease"
@@ -69,6 +70,7 @@ class LostLeases:
 
     async def _add_leases_of(self, namespace: Namespace) -> None:
         mounts, yielder = await stored_mounts(self._running, namespace.prefix), CooperativeYield()
+        check_outs = {mount.uuid: await current_check_outs(self._running, namespace, mount) for mount in mounts}
         async for id_ in _secret_leases(self._running, namespace):
             await yielder.maybe_yield()
             key = abandoned_key(namespace, id_)
@@ -77,6 +79,9 @@ class LostLeases:
             if raw := await self._running.get(leases_prefix(namespace.prefix) + id_):
                 lease = LeaseEntry.load(raw)
                 mount = next((mount for mount in mounts if id_.startswith(mount.point)), None)
+                current = check_outs[mount.uuid] if mount and lease.kind == "check-out" else None
+                if current is not None and lease.internal["check_out"] not in current:
+                    continue  # The lease of an LDAP account outlives its check-in.
                 if await asyncio.to_thread(_may_be_external, mount, lease):
                     self._entries[key] = abandoned_record(namespace, lease, _REASON)
                     self._new_count += 1
