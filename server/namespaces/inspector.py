@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 from ...framework.concurrency.cooperative_yield import CooperativeYield
@@ -10,7 +10,7 @@ from ...framework.errors import existing
 from ...framework.routes import Route
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.kv_backend import KvBackend
-from ..access.policy import ACL
+from ..access.policy import ACL, Decision
 from ..access.policy.parse import Rule
 from ..access.policy.policies import normalize_policy_names
 from ..access.requests.privileged import root_view
@@ -37,6 +37,13 @@ class InspectedPath(NamedTuple):
     needs_token: bool
 
 
+def decide_by_capability(acl: ACL, op: str, path: str, route: Route | None, names: Sequence[PathName]) -> Decision:
+    """Decide whether any request is allowed. Required wrapping or parameters keep nobody out, as anyone can comply."""
+    if route is not None and (decision := acl.decide_without_body(op, path, route, names)).conditional:
+        return decision
+    return acl.decide(op, path, route, names=names)
+
+
 class Inspector:
     """Inspects one namespace. Without a request, a method reads outside any transaction."""
 
@@ -61,7 +68,9 @@ class Inspector:
 
     def can_read(self, acls: tuple[ACL, ...], path: str) -> bool:
         resolved = resolve_by_route(self._tenant.router, "read", path)
-        return any(acl.decide("read", resolved.path, resolved.route, names=resolved.names).allowed for acl in acls)
+        return any(
+            decide_by_capability(acl, "read", resolved.path, resolved.route, resolved.names).allowed for acl in acls
+        )
 
     def api_path(self, operation: str, path: str) -> str:
         """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned

@@ -163,3 +163,13 @@ async def test_the_secrets_of_an_entity_include_those_of_its_approle_or_have_a_w
     await server.call("delete", "auth/approle/role/web")
     (warning,) = (await server.call("read", "sys/search", query)).warnings
     assert "may be incomplete: logins at auth/approle/, auth/github/" in warning
+
+
+@pytest.mark.parametrize("condition", ['min_wrapping_ttl = "30s"', 'required_parameters = ["version"]'])
+async def test_wrapping_and_parameters_keep_nobody_out(server, people, condition):
+    await server.call("update", "kv-v2/data/app", {"data": {"a": "b"}})
+    for capability, can_read in (("read", True), ("update", False)):
+        await server.policy("reads", f'path "kv-v2/data/app" {{ capabilities = ["{capability}"] {condition} }}')
+        assert (("entity", "eve") in await who_can(server, "kv-v2/app")) == can_read
+        eve = (await server.call("read", "identity/entity/name/eve")).data["id"]
+        assert bool((await server.call("read", "sys/search", {"readable_by": eve})).data["keys"]) == can_read
