@@ -37,12 +37,17 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     """Print the identities that read the path ``secret`` according to the log, most recent first."""
     from ...framework.clock import rfc3339
     from ...server.audit.anomalies.access import MAX_READERS, Readers
+    from ...server.audit.anomalies.blind_spots import BlindSpots
 
     secret = secret.lstrip("/").removeprefix("v1/")
-    readers = Readers(secret)
+    namespace = run.flags.get_string("namespace").strip("/") + "/"
+    if namespace not in ("/", "root/") and not secret.startswith(namespace):
+        secret = namespace + secret
+    readers, blind_spots = Readers(secret), BlindSpots(secret)
     log_start = inf
     for access in log:
         readers.observe(access)
+        blind_spots.observe(access)
         log_start = min(log_start, access.time)
     _require_entries(log)
     records: list[dict[str, Any]] = [
@@ -58,11 +63,14 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     ]
     if readers.is_truncated:
         terminal.warn(f"Only the {MAX_READERS:,} most recent readers are listed, and their counts may be too low.")
+    notes = [_printable(note) for note in blind_spots.notes()]
     if not run.is_table:
-        omissions = {"skipped_lines": log.damaged, "truncated": readers.is_truncated}
+        omissions = {"skipped_lines": log.damaged, "truncated": readers.is_truncated, "notes": notes}
         return run.print_data({"path": secret, "entries": log.entries, "readers": records, **omissions})
     if not records:
-        return run.echo(_no_readers_message(log, secret, log_start))
+        return run.echo("\n".join([_no_readers_message(log, secret, log_start), *notes]))
+    for note in notes:
+        terminal.warn(note)
     rows = [
         (record["last_read"], _identity(record, reader), record["address"], str(record["reads"]))
         for record, reader in zip(records, readers.newest_first(), strict=True)
@@ -78,7 +86,7 @@ def _identity(record: dict[str, Any], reader: Reader) -> str:
 
 
 def _no_readers_message(log: AuditLog, secret: str, log_start: float) -> str:
-    """Say that nobody has read a secret only if the log proves that."""
+    """Describe only this log. It cannot prove that nobody has read the secret."""
     from ...framework.clock import rfc3339
 
     subject = f"anything below {secret}" if secret.endswith("/") else secret
@@ -86,11 +94,11 @@ def _no_readers_message(log: AuditLog, secret: str, log_start: float) -> str:
         return f"The log has no response entries, so it cannot show who has read {subject}."
     if "*" in secret[:-1]:
         return f"No read of {subject} was found, but * is a wildcard only at the end of a path. Use + for a segment."
-    since = f"since the start of the log ({rfc3339(log_start)})"
+    finding = f"This log has no read of {subject} since its start ({rfc3339(log_start)})"
     if log.damaged:
-        return f"No read of {subject} was found {since}, but the skipped lines may contain some."
+        return f"{finding}, but the skipped lines may contain some."
     mount_hint = "" if "/" in secret else " The path of a secret begins with its mount, such as secret/."
-    return f"Nobody has read {subject} {since}.{mount_hint}"
+    return f"{finding}.{mount_hint}"
 
 
 def _print_anomalies(run: Invocation, log: AuditLog) -> int:
@@ -117,8 +125,12 @@ def _print_anomalies(run: Invocation, log: AuditLog) -> int:
 
 
 def _print_table(run: Invocation, rows: Iterable[Sequence[str]], header: Sequence[str]) -> int:
-    """Print a table. Clients choose the names and paths in a log, which must not control the terminal."""
-    return run.print_table([[cell if cell.isprintable() else repr(cell)[1:-1] for cell in row] for row in rows], header)
+    return run.print_table([[_printable(cell) for cell in row] for row in rows], header)
+
+
+def _printable(text: str) -> str:
+    """Clients choose the names and paths in a log, which must not control the terminal."""
+    return text if text.isprintable() else repr(text)[1:-1]
 
 
 def _require_entries(log: AuditLog) -> None:
@@ -150,6 +162,7 @@ REPORT = Command(
             72 * durations.HOUR,
         ),
         Flag("path", "string", "List who has read the secret at this path. For a folder, add a trailing slash."),
+        Flag("namespace", "string", "Namespace of -path, unless the path starts with it.", env="NAMESPACE"),
     ),
     http=False,
     formats=True,

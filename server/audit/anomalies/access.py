@@ -25,7 +25,7 @@ class Access(NamedTuple):
     ``time`` is in seconds since the epoch. ``name`` is the token's display name, followed by its role or policies if
     the name alone does not identify it; it is empty for requests without a valid token. ``namespace`` is a path that
     ends in a slash, or empty, and ``path`` and ``mount`` are relative to it. ``read`` is true if the client received
-    data that is stored at ``path``.
+    data that is stored at ``path``, or has checked out an LDAP account there.
     """
 
     time: float
@@ -40,6 +40,9 @@ class Access(NamedTuple):
     refused: bool = False
     read: bool = False
     namespace_id: str = ""
+    request_id: str = ""
+    mount_accessor: str = ""
+    failed: bool = False
 
     @property
     def client(self) -> str:
@@ -54,13 +57,15 @@ class Access(NamedTuple):
         """Return whether the request was for the path ``secret``, or for a path below it if it ends in a slash.
 
         ``secret`` may contain ``*`` and ``+``, as in a policy. For KV version 2, ``secret/x`` also matches
-        ``secret/data/x``.
+        ``secret/data/x``. The path of an LDAP library also matches its check-outs.
         """
         paths = [self.full_path]
         # Older servers do not log the mount, which is then assumed to end at the first such segment.
         mount = self.mount or f"{self.path.partition('/data/')[0]}/"
         if self.path.startswith(f"{mount}data/"):
             paths.append(self.namespace + mount + self.path.removeprefix(f"{mount}data/"))
+        if _is_check_out(self.operation, self.path):
+            paths.append(self.full_path.removesuffix("/check-out"))
         if is_pattern(secret):
             return any(_compile_pattern(secret).find(path) is not None for path in paths)
         return secret in paths
@@ -74,6 +79,10 @@ class Access(NamedTuple):
 def is_pattern(secret: str) -> bool:
     """Return whether a path is a folder, or has the wildcards of a policy."""
     return secret.endswith(("/", "*")) or has_wild_segment(secret)
+
+
+def _is_check_out(operation: str, path: str) -> bool:
+    return operation == "update" and path.endswith("/check-out") and "/library/" in path
 
 
 def is_failed_login(path: str, *, has_token: bool) -> bool:
@@ -123,8 +132,11 @@ def parse(entry: Any) -> Access | None:
         request.get("remote_address") or "",
         login=is_login,
         refused=has_failed_login or _PERMISSION_DENIED in error,
-        read=operation == "read" and not error and _has_data(request, response),
+        read=(operation == "read" or _is_check_out(operation, path)) and not error and _has_data(request, response),
         namespace_id=namespace.get("id") or "",
+        request_id=str(request.get("id") or ""),
+        mount_accessor=str(request.get("mount_accessor") or ""),
+        failed=bool(error),
     )
     if set(map(type, access[1:8])) != {str}:
         raise TypeError

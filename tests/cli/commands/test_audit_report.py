@@ -6,6 +6,8 @@ import json
 
 import pytest
 from caveau.tests.server.audit.anomalies.entries import START, line
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.upgrades.changes.comparison import Api
 
 
 def test_the_readers_of_a_secret_are_listed(caveau, tmp_path):
@@ -25,9 +27,7 @@ def test_a_report_without_readers_states_when_the_log_starts(caveau):
     """The log may have been enabled only recently, and a path without its mount matches nothing."""
     for path, suffix in {"secret/y": "", "y": " The path of a secret begins with its mount"}.items():
         result = caveau("audit", "report", f"-path={path}", "-", stdin=line(START + 60) + line())
-        assert result.out.startswith(
-            f"Nobody has read {path} since the start of the log (2025-06-15T15:06:40Z).{suffix}"
-        )
+        assert result.out.startswith(f"This log has no read of {path} since its start (2025-06-15T15:06:40Z).{suffix}")
 
 
 def test_unusual_requests_are_listed(caveau):
@@ -105,10 +105,9 @@ def test_names_and_paths_cannot_control_the_terminal(caveau):
         ("secret/x", entry(type="request"), "no response entries"),
     ],
 )
-def test_nobody_has_read_only_if_the_log_proves_it(caveau, path, log, text):
+def test_a_report_without_readers_says_what_it_cannot_know(caveau, path, log, text):
     output = caveau("audit", "report", f"-path={path}", "-", stdin=log).out
     assert text in output
-    assert "Nobody" not in output
 
 
 @pytest.mark.parametrize(
@@ -126,3 +125,41 @@ def test_a_report_says_what_it_has_cut(caveau, monkeypatch, limit, flags, warnin
 def test_failed_logins_count_whichever_tokens_they_carry(caveau, path, count):
     log = b"".join(line(name=f"token-{number}", path=path, error="invalid request") for number in range(20))
     assert len(json.loads(caveau("audit", "report", "-format=json", "-", stdin=log).out)["findings"]) == count
+
+
+def test_a_check_out_is_a_read_of_its_library(caveau):
+    log = line(operation="update", path="ldap/library/ops/check-out", mount_point="ldap/")
+    for path in ("ldap/library/ops", "ldap/library/ops/check-out", "ldap/"):
+        assert readers(caveau, log, path)
+    assert not readers(caveau, log.replace(b"check-out", b"check-in"), "ldap/")
+
+
+def test_the_path_is_relative_to_the_namespace(caveau, monkeypatch):
+    log = line(namespace={"id": "a", "path": "team/"}) + line(name="userpass-bob")
+    monkeypatch.setenv("VAULT_NAMESPACE", "team")
+    for path in ("secret/x", "team/secret/x"):
+        assert [each["identity"] for each in readers(caveau, log, path)] == ["userpass-alice"]
+
+
+def test_moves_and_times_without_auditing_are_named(caveau, tmp_path):
+    def report(path):
+        return caveau("audit", "report", f"-path={path}", str(tmp_path / "log")).out
+
+    device = {"type": "file", "options": {"file_path": str(tmp_path / "log")}}
+    with caveau_server() as server:
+        api = Api(server)
+        api.write("sys/audit/file", device)
+        for name in ("home/wlan", "home/door", "other"):
+            api.write(f"secret/data/{name}", {"data": {"a": "b"}})
+        api.write("sys/move", {"from": "secret/home/", "to": "secret/house/"})
+        api.write("sys/move", {"from": "secret/other", "to": "secret/unmoved", "dry_run": True})
+        _, note = report("secret/house/wlan").splitlines()
+        assert note.startswith("secret/data/home/wlan was moved to secret/data/house/wlan at ")
+        assert len(report("secret/unmoved").splitlines()) == 1
+        api.write("sys/remount", {"from": "secret", "to": "kv"})
+        assert report("kv/other").endswith("These mounts have no later request: secret/\n")
+        api.read("kv/config")
+        assert report("kv/other").splitlines()[1].startswith("The mount secret/ was moved to kv/.")
+        api.require("DELETE", "sys/audit/file")
+        api.write("sys/audit/file", device)
+        assert "the reads while it was disabled are missing" in report("kv/other")
