@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
+from ...framework import View
 from ...framework.errors import Unavailable
 from ..access.requests.request import LogicalRequest
 from ..access.requests.wrapping import invalid_token_error
@@ -29,8 +30,19 @@ class TokenUses:
         key = tenant.tokens.hash(request.token)
         self._in_flight[key] += 1
         request.outcome.wrote = True
+        tokens = tenant.tokens
+
+        async def use(txn: View) -> TokenEntry | None:
+            if (token := await tokens.use(txn, key)) is not None and token.num_uses < 0:
+                tokens.last_uses.schedule(txn, key)
+            return token
+
+        async def revoke_if_used_up(txn: View) -> None:
+            await tokens.revoke_if_used_up(txn, key)
+            tokens.last_uses.unschedule(txn, key)
+
         try:
-            token = await tenant.store.run(lambda txn: tenant.tokens.use(txn, key))
+            token = await tenant.store.run(use)
             if token is None:
                 raise invalid_token_error(request)
             yield token
@@ -38,8 +50,11 @@ class TokenUses:
             self._in_flight[key] -= 1
             if not self._in_flight[key]:
                 del self._in_flight[key]
-                with suppress(Unavailable):  # the uses are already committed, so the request need not fail
-                    await tenant.store.run(lambda txn: tenant.tokens.revoke_if_used_up(txn, key))
+                try:
+                    with suppress(Unavailable):  # the uses are already committed, so the request need not fail
+                        await tenant.store.run(revoke_if_used_up)
+                finally:
+                    tokens.last_uses.finish(key)
 
     async def authenticate_and_count(self, tenant: Tenant, request: LogicalRequest) -> TokenEntry | None:
         """Look up the token of a request that will not reach an engine, and count one use if it has a use limit.

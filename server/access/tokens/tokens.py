@@ -42,6 +42,7 @@ from .adopted import MAX_TOKEN_ID_LENGTH
 from .entity_index import EntityIndex
 from .entry import GENERATION, IN_DOUBT, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
 from .generations import FIRST, Generation, TokenGenerations
+from .last_uses import LastUses
 from .lease_parents import is_lease_parent, needs_lease_parent
 from .token_trees import DisabledMounts, TokenTrees
 
@@ -89,7 +90,7 @@ class TokenStore:
         self._clock = clock
         self._namespaces = namespaces
         self._leases = leases
-        self._expiry_index = expiry_index
+        self._expiry_index, self.last_uses = expiry_index, LastUses(clock, expiry_index, EXPIRY_KIND)
         self._creations, self.revocations = metrics.timing("token.create"), metrics.timing("token.revoke-tree")
         self._root_creations = metrics.counter("token.create_root")
         self._decoded = Memo(TokenEntry.load, idle_seconds=SHORT_IDLE_SECONDS)
@@ -437,6 +438,9 @@ class TokenStore:
                 return
             # A damaged token that was orphaned is stored as a used-up placeholder, which has no expiration time.
             is_used_up = entry.num_uses < 0
+            if is_used_up and key in self.last_uses and not self._is_due(entry):
+                self.last_uses.schedule(view, key)
+                return
             expired = (
                 is_used_up or self._is_due(entry) or bool(lease_id(entry) and not await self._has_lease(view, entry))
             )

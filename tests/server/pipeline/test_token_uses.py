@@ -8,6 +8,7 @@ import pytest
 from caveau.framework.errors import PermissionDenied, Unavailable
 from caveau.server.access.requests.request import LogicalRequest, Outcome
 from caveau.server.pipeline.token_uses import TokenUses
+from caveau.tests.server import leasing
 
 
 async def limited_request(server, num_uses):
@@ -58,3 +59,30 @@ async def test_a_missing_token_is_not_reported_as_invalid(server, token):
     request = LogicalRequest("", "read", "x", token)
     assert await TokenUses().authenticate_and_count(server.tenant, request) is None
     assert request.outcome.invalid_token is bool(token)
+
+
+async def test_the_leases_of_a_token_are_revoked_if_its_last_use_is_interrupted(server, monkeypatch):
+    async def unavailable(view, key):
+        raise Unavailable
+
+    await leasing.mount(server)
+    await server.policy("db", 'path "db/*" { capabilities = ["read"] }')
+    token = await server.token(["db"], num_uses=2)
+    lease = await leasing.issue_lease(server, token=token)
+    monkeypatch.setattr(server.tenant.tokens, "revoke_if_used_up", unavailable)
+    await server.call("read", "auth/token/lookup-self", token=token)
+    await server.seal()
+    await server.unseal()
+    assert await leasing.alive(server, lease)
+    server.clock.advance(11)
+    await server.reap()
+    assert not await leasing.alive(server, lease)
+
+
+async def test_a_long_last_request_keeps_its_token_and_leaves_nothing(server):
+    before, request = await server.keys_stored("namespaces/root/sys/expire/"), await limited_request(server, 1)
+    async with TokenUses().count(server.tenant, request):
+        server.clock.advance(11)
+        await server.reap()
+        assert await stored_token(server, request) is not None
+    assert await server.keys_stored("namespaces/root/sys/expire/") == before
