@@ -150,6 +150,7 @@ class LeaseRoutes(RouteGroup):
     @measured("expire.revoke-force")
     async def revoke_force(self, req: CoreRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""
+        self._check_namespace(req, p.prefix)  # which may be a whole ID
         for prefix in await self._stored_prefixes(req, p.prefix):
             await self.revocations.revoke_prefix(prefix, force=True)
 

@@ -3,7 +3,8 @@
 import pytest
 from caveau.tests.credential_model.services import BROKEN_ROLE, ldap_service, redis_service
 from caveau.tests.support.postgresql import cluster
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.released import V0_8, V0_9
+from caveau.tests.support.waiting import until
 from redis import Redis
 
 from .comparison import compared_with
@@ -162,4 +163,41 @@ def test_a_repeated_deletion_of_the_password_locks_an_account(api, ldap):
     ldap.roles["repeated"] = ldap.roles["app"] | {"deletion_ldif": f"{once.rstrip()}\n\n{once}"}
     lease, works = issue(api, ldap, "repeated", "repeated/")
     assert api.call("POST", "repeated/sys/leases/revoke", lease).ok
+    assert not works()
+
+
+def membership_role(ldap, name, *operations):
+    """Return a role that changes the membership of an existing user."""
+    leave = ldap.roles["app"]["deletion_ldif"].partition("\n\n")[0] + "\n\n"
+    creation = "".join(leave.replace("delete: member", f"{operation}: member") for operation in operations)
+    return {"creation_ldif": creation, "deletion_ldif": leave, "username_template": name}
+
+
+@compared_with(V0_9)
+def test_a_failed_request_keeps_a_membership_and_a_foreign_lease_is_not_forced(release, api, ldap, redis):
+    ldap.roles["member"] = membership_role(ldap, f"ann-{release.name}", "add")
+    issue(api, ldap, "member")
+    assert api.call("GET", "m/creds/member").status == 500
+    until(lambda: not api.call("GET", "sys/intents?list=true").body.get("data", {}).get("keys"))
+    is_member = not api.call("GET", "m/creds/member").ok
+    with release.fixed():
+        assert is_member
+
+    api.write("sys/namespaces/team")
+    lease, _ = issue(api, redis, namespace="team/")
+    reply = api.call("POST", f"sys/leases/revoke-force/{lease['lease_id']}")
+    with release.fixed():
+        assert reply.status == 400
+
+
+@compared_with(V0_9)
+def test_a_membership_can_be_renewed_and_a_lease_forced_in_its_namespace(release, api, ldap, redis):
+    ldap.roles["member"] = membership_role(ldap, name := f"bob-{release.name}", "add")
+    issue(api, ldap, "member")
+    api.write("m/role/again", membership_role(ldap, name, "delete", "add"))
+    assert api.call("GET", "m/creds/again").ok
+
+    api.write("sys/namespaces/team")
+    lease, works = issue(api, redis, namespace="team/")
+    api.write(f"team/sys/leases/revoke-force/{lease['lease_id']}")
     assert not works()
