@@ -49,8 +49,11 @@ class EntityLogins:
             profile = await self._identity.login(
                 view, req.mount.entry, auth.alias_name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom
             )
-            since = auth.verified_time
-            if since and await self._session_revocations.has_revoked_since(view, profile.entity, since):
+            since, revocations = auth.verified_time, self._session_revocations
+            if since and (
+                await revocations.has_revoked_since(view, profile.entity, since)
+                or await revocations.has_locked_down_since(view, since)
+            ):
                 raise PermissionDenied("your sessions were revoked while this login was pending: log in again")
         mfa, namespace = self._mfa, req.namespace
         if mfa.enforcements and (needed := await mfa.required_enforcements(view, namespace, req.mount, profile)):

@@ -1,11 +1,12 @@
-"""The OIDC provider's entries in the expiry index. The provider itself is imported only when one is due."""
+"""The OIDC provider's work outside requests. The provider itself is imported only when there is some."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from ...framework import View
-from ...storage.store import Transaction
+from ...framework.toolkit.intact_reads import get_intact
+from ...storage.store import Store, Transaction
 from ..access.expiry.expiry import Expiry
 from ..mounts.mounts import Router
 from ..mounts.route_groups import own_storage, route_group
@@ -37,3 +38,15 @@ def register(router: Router, expiry: Expiry) -> None:
 
     expiry.register(ROTATION_KIND, end=rotate)
     expiry.register(CODE_KIND, end=delete_code)
+
+
+async def replace_leaked_keys(store: Store) -> None:
+    """Replace all key pairs of the named keys in all namespaces. Call this while the server serves no requests."""
+    for namespace in await store.list("namespaces/"):
+        folder = f"namespaces/{namespace}identity/oidc/key/"
+        for name in await store.list(folder):
+            from .oidc.keys import without_leaked_pairs
+            from .oidc.records import Key
+
+            if raw := await get_intact(store, folder + name):  # A damaged key verifies nothing.
+                await store.change({folder + name: (await without_leaked_pairs(Key.load(raw))).dump()})

@@ -16,11 +16,12 @@ from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import CaveauError, DamagedEntry
 from ...framework.records import record_class
 from ...framework.storage import ReadView, View
-from ...framework.toolkit.intact_reads import IntactView
+from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ...storage.store import MAX_ATTEMPTS, Store
 from ...storage.transaction import on_commit
 from ..access.expiry.expiry import Expiry
 from ..access.expiry.expiry_index import DueEntry
+from ..access.leases.lease import LOCKDOWN_TIME_KEY
 from ..access.tokens.entry import GENERATION
 from ..access.tokens.generations import CLEANUP_KIND, CLEANUP_TIME, FIRST, Generation, batch_expiry_key
 from ..access.tokens.tokens import TokenStore
@@ -78,6 +79,11 @@ class SessionRevocations:
             if expiry > self._clock.time():
                 return True
         return False
+
+    async def has_locked_down_since(self, view: ReadView, time: float) -> bool:
+        """Return whether a lockdown has revoked all sessions since ``time``. ``view`` is the whole store."""
+        lockdown_time = float(await get_intact(view, LOCKDOWN_TIME_KEY) or 0)
+        return time <= lockdown_time and not is_from_future(lockdown_time, self._clock.time())
 
     async def has_revoked_since(self, view: ReadView, entity: Entity, time: float) -> bool:
         """Return whether the entity's sessions were revoked after ``time``, which is in seconds since the epoch."""

@@ -81,7 +81,7 @@ class Lockdown:
 
 
 async def finish_lockdown(namespaces: Namespaces) -> None:
-    """Revoke all tokens if a lockdown has replaced the keys. Call this on the active node before it serves requests."""
+    """Revoke all tokens and replace the OIDC keys if a lockdown is pending. Call this before serving requests."""
     store, tokens = namespaces.store, namespaces.tokens
     if (token_hash := await get_intact(store, PENDING_KEY)) is None:
         return
@@ -89,6 +89,7 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
     from ..access.leases.revocations import PREFIX_LEASES_KIND
     from ..access.tokens.entry import ROOT_PATH, TokenEntry
     from ..identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
+    from ..identity.oidc_schedule import replace_leaked_keys
 
     async def revoke_leases(txn: View) -> None:
         """Revoking the tokens is not enough, because no stored token owns the leases of a forged batch token."""
@@ -106,5 +107,6 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
 
     await store.run(revoke_leases)
     await revoke_after_repair(store, tokens)
+    await replace_leaked_keys(store)
     await store.run(add_root_token)  # last, so that a working root token proves that the lockdown is complete
     _log.warning("a lockdown has replaced the keys, and revoked all tokens")

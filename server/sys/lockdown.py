@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from ...framework import Field, NoParams, Params, read, update
 from ...framework.errors import InvalidRequest, PermissionDenied
+from ...framework.toolkit.intact_reads import IntactView
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import random_id
@@ -85,8 +86,11 @@ class LockdownRoutes(RouteGroup):
         """
         nodes = [node for node in await self.ha.members() if node.id != self.ha.node] if self.ha else []
         mounts = await self._mounts(locked=False) | await self._mounts(locked=True)
+        deletions = await self.namespaces.deletions.all(IntactView(self.namespaces.store))
+        disabled = [deletion.path for deletion in deletions if deletion.until > self.namespaces.clock.time()]
+        locked_settings = await self._exposing_settings(locked=True)
         return {
-            "tasks": remaining_tasks(mounts, self.seal_core.storage_type, await self._exposing_settings(locked=True)),
+            "tasks": remaining_tasks(mounts, self.seal_core.storage_type, locked_settings, disabled),
             "exposing_audit_devices": await self._exposing_audit_devices(),
             "exposing_settings": await self._exposing_settings(),
             "other_nodes": [{"node_id": node.id, "address": node.address} for node in nodes],

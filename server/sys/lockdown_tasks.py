@@ -16,6 +16,10 @@ _LOCKED_SETTINGS_TASK = (
     "These audit_non_hmac settings would write tokens to the audit log in plaintext, and cannot be changed while their "
     "namespace is locked. When you unlock it, remove them before anybody uses a token there."
 )
+_DISABLED_MOUNTS_TASK = (
+    "These disabled mounts can still be restored, and their passwords and keys are known too. If you restore one, run "
+    "`caveau operator lockdown -tasks`, and do its task immediately. Other systems may still accept their secrets."
+)
 # Ways to log in come first. The keys are mount types, with "auth/" before those of auth methods.
 _MOUNT_TASKS = {
     "auth/approle": (
@@ -27,11 +31,15 @@ _MOUNT_TASKS = {
     "auth/": "Replace the credentials in its configuration, and check its roles and users.",
     # This precedes the password resets, because it revokes their invitations.
     "identity": (
-        "TOTP keys are known: run `caveau user lost-phone` for each user with 2FA. Rotate each OIDC key with "
-        "verification_ttl=0, recreate the OIDC clients, and replace the credentials of MFA providers. Look for "
-        "entities, aliases, group members and passkeys that you did not add."
+        "TOTP keys are known: run `caveau user lost-phone` for each user with 2FA. Recreate the OIDC clients, and "
+        "replace the credentials of MFA providers. Look for entities, aliases, group members and passkeys that you did "
+        "not add."
     ),
-    "auth/userpass": "Password hashes are known. Delete unknown users, and run `caveau user reset-password` for all.",
+    "auth/userpass": (
+        "Password hashes are known. Delete unknown users, and run `caveau user reset-password NAME` for the others. "
+        "If it does not find an account, because Vault's userpass API has created it, run "
+        "`caveau write auth/userpass/users/NAME/password password=-` with the path of its mount."
+    ),
     "system": (
         "Look for policies, grants, token roles, mounts, plugins, audit devices, snapshot schedules and webhooks that "
         "you did not add. Replace the credentials of schedules, webhooks and external keys."
@@ -55,11 +63,15 @@ _ENDS_WITH_TOKENS = ("auth/token", "cubbyhole")
 
 
 def remaining_tasks(
-    mounts: Mapping[str, MountInfo], storage_type: str, locked_settings: Sequence[str] = ()
+    mounts: Mapping[str, MountInfo],
+    storage_type: str,
+    locked_settings: Sequence[str] = (),
+    disabled: Sequence[str] = (),
 ) -> list[dict[str, Any]]:
     """Return each task with the paths to which it applies.
 
-    ``mounts`` is by full path. ``locked_settings`` has the paths of the exposing settings in locked namespaces.
+    ``mounts`` is by full path. ``locked_settings`` has the paths of the exposing settings in locked namespaces, and
+    ``disabled`` those of the mounts that can be restored.
     """
     paths: dict[str, list[str]] = {}
     for path, mount in sorted(mounts.items()):
@@ -69,6 +81,8 @@ def remaining_tasks(
         if kind not in _ENDS_WITH_TOKENS:
             paths.setdefault(kind if kind in _MOUNT_TASKS else table, []).append(path)
     tasks = [{"paths": paths[kind], "task": task} for kind, task in _MOUNT_TASKS.items() if kind in paths]
+    if disabled:
+        tasks.append({"paths": sorted(set(disabled)), "task": _DISABLED_MOUNTS_TASK})
     if locked_settings:
         tasks.insert(0, {"paths": list(locked_settings), "task": _LOCKED_SETTINGS_TASK})
     if storage_type == "raft":

@@ -15,6 +15,7 @@ import pytest
 from caveau.auth.jwt.claims import check_authorized_party
 from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.tests.server.harness import Server
+from caveau.tests.server.maintenance.test_lockdown import lock_down
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.rsa_keys import RSA
@@ -210,6 +211,10 @@ async def test_a_confirmed_direct_login_ends_with_the_sessions_of_its_user(serve
     await server.call("update", f"identity/entity/id/{entity}/lost-phone")
     with pytest.raises(PermissionDenied, match="log in again"):
         await server.call("update", MOUNT + "oidc/poll", on_the_phone, token="")
+    before_lockdown = await confirm()
+    await lock_down(server)
+    with pytest.raises(PermissionDenied, match="log in again"):
+        await server.call("update", MOUNT + "oidc/poll", before_lockdown, token="")
     assert (await server.call("update", MOUNT + "oidc/poll", await confirm(), token="")).auth["entity_id"] == entity
 
 

@@ -137,6 +137,11 @@ class KeyRoutes(OidcEngine):
                     )
 
 
+async def without_leaked_pairs(key: Key) -> Key:
+    """Return a key that shares no pair with ``key``. A rotation would promote the next pair, and keep retired ones."""
+    return await _generate_missing_pairs(replace(key, signing=None, following=None, retired=()))
+
+
 def _retire_signing_pair(key: Key, until: float, now: float, successor: signing.KeyPair | None = None) -> Key:
     """Retire a key's signing pair, keeping its public key published until ``until``.
 

@@ -1,6 +1,7 @@
 """After a lockdown, the old keys and an old copy of the storage give no token."""
 
 import asyncio
+import json
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, StoreError
@@ -10,6 +11,7 @@ from caveau.server.identity import credentials
 from caveau.server.seal.init import initialize
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
+from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.server.seal.test_migration import static_seal
@@ -265,3 +267,34 @@ async def test_a_pending_lockdown_cannot_be_disturbed_without_permission(server,
             await server.call("update", f"sys/{target}/verify", wrong_share, token)
     await verify(server, started)
     assert await accepts(server, started["root_token"])
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_no_oidc_key_pair_survives(server, namespace):
+    async def key_ids():
+        response = await server.call("read", f"{namespace}identity/oidc/.well-known/keys")
+        return {key["kid"] for key in (json.loads(response.body) if response.body else response.data)["keys"]}
+
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", "identity/oidc/key/damaged", {"algorithm": "ES256"})
+    await server.call("update", f"{namespace}identity/oidc/key/app", {"algorithm": "ES256"})
+    await server.call("update", f"{namespace}identity/oidc/role/app", {"key": "app"})
+    await server.call("update", f"{namespace}identity/oidc/key/app/rotate")
+    leaked = await key_ids()
+    if namespace:
+        await damage(server, "namespaces/root/identity/oidc/key/damaged")
+    await lock_down(server)
+    assert len(leaked) == 3
+    assert len(await key_ids()) == 2
+    assert not leaked & await key_ids()
+
+
+async def test_the_tasks_name_the_mounts_that_can_be_restored():
+    server = await Server(keep_deleted_for=3600).start()
+    await server.call("update", "sys/auth/old", {"type": "userpass"})
+    await server.call("delete", "sys/auth/old")
+    for is_restorable in (True, False):
+        tasks = (await server.call("read", "sys/lockdown")).data["tasks"]
+        assert any(task["paths"] == ["auth/old/"] for task in tasks) == is_restorable
+        server.clock.advance(3601)
+    await server.seal()
