@@ -24,6 +24,8 @@ class MfaReset(NamedTuple):
     totp_urls: list[str]
     still_needed: list[str]
     other_logins: list[str]
+    disabled_webhooks: list[str]
+    bound_cidrs: list[str]
 
 
 class AdminClient(LocalServer):
@@ -47,7 +49,7 @@ class AdminClient(LocalServer):
 
     def check_login(self, password: str) -> None:
         """Log in as ``admin``, up to the MFA prompt if there is one, and log out again. Raises APIError."""
-        if self._request("GET", "auth/userpass/users/admin")["token_bound_cidrs"]:
+        if self._bound_cidrs():
             return  # the user may be meant to log in only from other machines
         response = self._client.with_settings(token="").write("auth/userpass/login/admin", {"password": password}) or {}
         if token := response["auth"]["client_token"]:
@@ -56,6 +58,9 @@ class AdminClient(LocalServer):
             finally:
                 if response["auth"]["token_type"] != "batch":  # those cannot be revoked
                     self._client.write("auth/token/revoke", {"token": token})
+
+    def _bound_cidrs(self) -> list[str]:
+        return list(self._request("GET", "auth/userpass/users/admin")["token_bound_cidrs"] or ())
 
     def _check_access(self, token: str, path: str) -> None:
         """Raise APIError unless a token may read a path. A request that is held for approval was allowed too."""
@@ -102,6 +107,8 @@ class AdminClient(LocalServer):
             [key["url"] for key in reset["new_keys"]],
             [step["message"] for step in reset.get("still_needed", ()) if step["mount"] == _MOUNT],
             [name for name in reset.get("remaining_logins", ()) if name.lower() != f"admin at {_MOUNT}"],
+            reset.get("disabled_webhooks", []),
+            self._bound_cidrs(),
         )
 
     def link_to_damaged_entity(self) -> str:

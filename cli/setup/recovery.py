@@ -88,6 +88,8 @@ def describe(reset: MfaReset) -> str:
     sections = {
         way_in: reset.still_needed,
         "These other logins of admin stay valid. Remove those that you do not know:": reset.other_logins,
+        "The password works only from these addresses, because admin has token_bound_cidrs:": reset.bound_cidrs,
+        "These webhooks of admin are disabled. Write those that you know with enabled=true:": reset.disabled_webhooks,
     }
     return "".join(
         f"\n{terminal.wrap(heading)}\n" + "".join(f"  - {printable(line)}\n" for line in lines)

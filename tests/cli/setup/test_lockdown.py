@@ -124,3 +124,13 @@ def test_an_administrator_whose_requests_need_approval_is_recovered(home, flag):
     assert (result.returncode, "Root token" in home.shown) == (0, False), result.stderr
     with home.serving():
         assert home.log_in().returncode == 0
+
+
+def test_a_new_password_names_the_bound_addresses_and_the_disabled_webhooks(home):
+    with home.serving():
+        home.log_in()
+        write(home, "sys/events/webhooks/chat", url=f"http://127.0.0.1:{home.port}/", event_types="kv-v2/data-write")
+        write(home, "auth/userpass/users/admin", token_bound_cidrs="192.0.2.1")
+    output = " ".join(home.setup("-new-password").stdout.split())
+    assert "token_bound_cidrs: - 192.0.2.1" in output
+    assert "enabled=true: - sys/events/webhooks/chat" in output
