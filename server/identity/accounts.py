@@ -251,6 +251,13 @@ class Accounts:
         mount = await self._mount_of(req, login)
         return Account(mount, cast(PasskeyAuthMethod, mount.engine), login.username)
 
+    async def unbind_passkeys(self, req: CoreRequest, logins: Iterable[Login]) -> None:
+        """Make sure that no passkey replaces the password of these logins, even one of another entity."""
+        for login in logins:
+            with suppress(StorageDamaged):  # Nobody can log in to a damaged account.
+                if (account := await self.account_of(req, login)) and await account.binding(req):
+                    await account.unbind(req)
+
     async def _mount_of(self, req: CoreRequest, login: Login) -> Mount:
         """No request reaches a disabled mount, so only its engine can be called."""
         return login.mount or await self._build_mount(existing(login.entry), root_view(req))

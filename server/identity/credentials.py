@@ -260,6 +260,10 @@ class CredentialRevoker:
         for entity_id in r.entity_ids:
             self._identity.issuer_generations.advance(r.view, entity_id)
 
+    async def _withdraw_approvals(self, r: Revocation) -> None:
+        for entity_id in {*r.entity_ids, *r.entity.merged}:
+            self._identity.approval_generations.advance(r.view, entity_id)
+
     async def _revoke_join_codes(self, r: Revocation) -> None:
         assert r.req is not None
         for entity_id in {*r.entity_ids, *r.entity.merged}:
@@ -389,6 +393,14 @@ KINDS: Final = (
         revoked_by={*_THEFT, Event.DISABLED, Event.OFFBOARDED},
         revoke=CredentialRevoker._withdraw_issued_invitations,
         invalid_after={*_ID_REMOVED, Event.REPAIRED},
+    ),
+    Kind(
+        "Approval that the user gave to a pending request",
+        "A member of a group that the control group names",
+        revoked_by={*_THEFT, Event.OFFBOARDED},
+        revoke=CredentialRevoker._withdraw_approvals,
+        invalid_after={Event.DELETED, Event.REPAIRED},
+        suspended_by={Event.DISABLED},
     ),
     Kind(
         "Unused join code that the user issued",

@@ -40,6 +40,7 @@ class LostPhoneRoutes(RouteGroup):
         Passwords stay valid, and remaining_logins names the logins. still_needed lists any steps without which the user
         cannot log in. If the user has no password, the response has passkey_only=true. They then need an invitation
         from reset-password, which is a separate request so that nothing can keep the phone from being locked out.
+        disabled_webhooks is present if the user had any.
         """
         entity, subrequests = await self.identity.entity(req, p.id), Subrequests(req)
         methods = list[str]()
@@ -47,6 +48,8 @@ class LostPhoneRoutes(RouteGroup):
             with suppress(DamagedEntry):  # The revocation removes the user's key for a damaged method too.
                 methods += [id_] if existing(await self.mfa.find_method(req, id_))[1].kind == "totp" else []
         revoked = await self.revoker.revoke(req, Event.LOST_PHONE, entity)
+        # An alias may have left passkeys with its previous entity, which would work again if it were moved back.
+        await self.accounts.unbind_passkeys(req, await self.accounts.logins(req, entity, damaged=set()))
         for method_id in methods:  # authorizes and audits the event, even for a user without a key
             await subrequests.send(
                 "update", f"{_TOTP_PATH}/admin-destroy", {"method_id": method_id, "entity_id": entity.id}
@@ -59,6 +62,8 @@ class LostPhoneRoutes(RouteGroup):
                 new_keys.append((await subrequests.send("update", f"{_TOTP_PATH}/admin-generate", data)).data)
                 needs = await self._needs(req, entity, warnings)
         result = {"new_keys": new_keys, "notice": UNTRACKED_NOTICE, "revoked_sessions": revoked.sessions}
+        if revoked.webhooks:
+            result["disabled_webhooks"] = revoked.webhooks
         remaining_logins = list[str]()
         with advice(warnings, "which logins remain"):
             remaining_logins = await self.recovery.remaining_logins(req, entity)

@@ -91,6 +91,7 @@ class IdentityStore:
         self.refresh_grants = RefreshGrants(prefix)
         self.former_logins = FormerLogins(prefix)
         self.access_token_generations = CredentialGenerations(prefix, "access-token")
+        self.approval_generations = CredentialGenerations(prefix, "approval")
         self.issuer_generations = CredentialGenerations(prefix, "issued-invitation")
         self.login_generations = CredentialGenerations(prefix, "pending-login")
         self.webhook_generations = CredentialGenerations(prefix, "webhook")
@@ -265,6 +266,7 @@ class IdentityStore:
         Call ``Requirements.release_entity`` first.
         """
         for id_ in (entity.id, *entity.merged, *(alias.id for alias in entity.aliases)):
+            await self.approval_generations.delete(view, id_)
             await self.webhook_generations.delete(view, id_)
             await self.former_logins.delete(view, id_)
         await self._remove(view, entity)

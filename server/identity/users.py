@@ -4,13 +4,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
 
 from ...framework import Field, Params, Response, update
-from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, StorageDamaged
+from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework.toolkit.kv_backend import noop_handler
 from ..access.requests.privileged import transactional
 from ..access.requests.request import CoreRequest
@@ -149,10 +148,7 @@ class UserRoutes(RouteGroup):
         may_assign = not missing_permission(req, Change(entity.id, added=frozenset({PASSKEY_METHOD_ID})))
         result = await self._set_password(req, entity.id, mount, username, p.password, assigns_passkey=may_assign)
         # Passkeys lose their binding even if the password is the same as before.
-        for login in logins:
-            with suppress(StorageDamaged):  # Nobody can log in to a damaged account.
-                if (account := await self.accounts.account_of(req, login)) and await account.binding(req):
-                    await account.unbind(req)
+        await self.accounts.unbind_passkeys(req, logins)
         if p.remove_passkeys:
             await self._remove_passkeys(req, entity.id)
         with advice(revoked.warnings, "the user's passkeys"):

@@ -146,8 +146,9 @@ class Tenant:
         )
         self.wrapping = Wrapping(self.routing, self.store, self.tokens, self.clock)
         self.control_groups = ControlGroups(
-            namespace, self.wrapping, self.tokens, self.clock, self._committed_profile, self.hooks.handle
-        )
+            namespace, self.wrapping, self.tokens, self.clock, self._committed_profile, self._approval_generation,
+            self.hooks.handle,
+        )  # fmt: skip
         self.quota_enforcer = QuotaEnforcer(
             namespace, lambda: self.current.quotas, self.store, self.tokens, namespaces.count_leases,
             namespaces.expirations, self.clock,
@@ -267,6 +268,10 @@ class Tenant:
         """Return an entity of any namespace. Raises PermissionDenied or NotFound if that no longer exists."""
         tenant = await self.token_tenant(TokenEntry(namespace=namespace_id))
         return await tenant.identity.profile(self.store, entity_id) if entity_id else None
+
+    async def _approval_generation(self, namespace_id: str, entity_id: str) -> str:
+        tenant = await self.token_tenant(TokenEntry(namespace=namespace_id))
+        return await tenant.identity.approval_generations.current(self.store, entity_id)
 
     def _entity_created(self, mount: MountEntry) -> None:
         self.metrics.count(

@@ -19,7 +19,7 @@ from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenie
 from ....framework.formats import jsontext
 from ....framework.records import record_class
 from ....framework.storage import ReadView
-from ....framework.stored_record import StoredRecord, from_stored, tuples
+from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import Namespace, token_cubbyhole_prefix
 from ..policy import Factor
 from ..policy.subject import Subject
@@ -48,12 +48,14 @@ class Approval:
     """One entity's approval. ``time`` is in seconds since the epoch.
 
     ``factors`` has names, which need not be unique and decide nothing. It is stored because 0.8.0 requires the field.
+    The approval counts while ``generation`` is the entity's current one (see ``identity/generations.py``).
     """
 
     entity_id: str
     entity_name: str
     time: float
     factors: tuple[str, ...]
+    generation: str = later_field("", ignorable=True)
 
 
 class Tally(NamedTuple):
@@ -92,13 +94,14 @@ class PendingRequest(StoredRecord):
 
 @record_class(eq=False)
 class ControlGroups:
-    """Holds and releases requests. ``_profile`` finds an entity by the ID of its namespace and its own."""
+    """Holds and releases requests. ``_profile`` and ``_generation`` take the IDs of a namespace and of its entity."""
 
     _namespace: Namespace
     _wrapping: Wrapping
     _tokens: TokenStore
     _clock: Clock
     _profile: Callable[[str, str], Awaitable[Subject | None]]
+    _generation: Callable[[str, str], Awaitable[str]]
     _handle: Callable[[LogicalRequest], Awaitable[Response]]
 
     async def hold(self, view: View, request: LogicalRequest, required_approval: NeedsApproval) -> Response:
@@ -154,6 +157,8 @@ class ControlGroups:
             approver = await self.entity_profile(pending, approval.entity_id)
             if approver is None or approver.disabled or approver.id in valid:
                 continue
+            if approval.generation != await self._generation(pending.home, approval.entity_id):
+                continue  # A thief may have given it.
             if factors := _satisfied_by(approver, pending, requesters):
                 valid[approver.id] = replace(approval, entity_id=approver.id, entity_name=approver.name)
                 counts.update({factor for factor in factors if not factor.ttl or now < approval.time + factor.ttl})
@@ -211,7 +216,9 @@ class ControlGroups:
             problem = "the requester has created your token: approve with a token from your own login."
         elif factors:
             others = tuple(previous for previous in pending.approvals if previous.entity_id != profile.id)
-            approval = Approval(profile.id, profile.name, self._clock.time(), tuple(factor.name for factor in factors))
+            names = tuple(factor.name for factor in factors)
+            generation = await self._generation(pending.home, profile.id)
+            approval = Approval(profile.id, profile.name, self._clock.time(), names, generation)
             pending = replace(pending, approvals=(*others, approval))
             root_view(req).put(_key(entry), pending.dump())
         elif not _factors_for(profile, pending):

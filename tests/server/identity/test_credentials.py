@@ -98,6 +98,22 @@ class User:
         login = await self.server.call("update", f"auth/{mount}/login/{self.name}", {"password": PASSWORD}, "")
         return [partial(self.server.validate, login.auth, **payload)]
 
+    async def approval(self):
+        await self.admin("identity/group", name="approvers", member_entity_ids=[self.id])
+        factor = 'factor "a" { identity { group_names = ["approvers"] } }'
+        await self.server.policy(
+            "held", f'path "sys/mounts" {{ capabilities = ["read"] control_group {{ {factor} }} }}'
+        )
+        await self.admin("auth/token/roles/requester", allowed_entity_aliases="requester", orphan=True)
+        token = await self.server.token(["held"], at="auth/token/create/requester", entity_alias="requester")
+        held = (await self.server.call("read", "sys/mounts", token=token)).wrap_info
+        await self.post("sys/control-group/authorize", accessor=held.accessor)
+
+        async def use():
+            return (await self.admin("sys/control-group/request", accessor=held.accessor))["approved"]
+
+        return [use]
+
     async def code(self):
         app = await self.app("plain")
         return [partial(succeeds, app.exchange, await app.code())]
@@ -200,6 +216,7 @@ OBTAIN = {
     "OIDC access token without a refresh token": User.access_token,
     "Invitation for the user": User.invitation,
     "Invitation that the user issued": User.issued_invitation,
+    "Approval that the user gave to a pending request": User.approval,
     "Unused join code that the user issued": User.join_code,
     "Unused Raft join token that the user issued": User.raft_join_token,
     "Passkey in place of a password": User.passkey,
@@ -264,6 +281,12 @@ UNDO_FOR_EACH_USER = {
     Event.DISABLED: lambda u: u.admin(ENTITY + u.id, disabled=False),
 }
 UNDO_FOR_ALL_USERS = {Event.AUTH_DISABLED: restore_mount}
+
+
+async def test_a_lost_phone_names_the_webhooks_that_it_disables(server):
+    user = await User(server, "bob").add()
+    await user.webhook()
+    assert len((await user.admin(f"{ENTITY}{user.id}/lost-phone"))["disabled_webhooks"]) == 1
 
 
 async def recreate_account(user):

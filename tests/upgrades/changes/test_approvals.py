@@ -7,7 +7,7 @@ import subprocess
 import pytest
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import clean_environment
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.released import V0_8, V0_9
 
 from .comparison import compared_with
 
@@ -112,3 +112,28 @@ def test_the_token_is_not_sent_to_a_login_page_on_the_same_host(release, tmp_pat
 @compared_with(V0_8)
 def test_a_proxy_redirects_to_another_api_path(release, tmp_path):
     assert follows(release, tmp_path, "/v1/moved/a")
+
+
+def reset_and_approve(api, users, *, approves_again):
+    """Return whether ann's request is released, which bob has approved before his password was reset."""
+    ann, bob = users
+    join(api, "security", bob)
+    held = api.require("GET", SECRET, token=ann["client_token"]).body["wrap_info"]
+    api.write("sys/control-group/authorize", {"accessor": held["accessor"]}, bob["client_token"])
+    api.write(f"identity/entity/id/{bob['entity_id']}/reset-password", {"password": "new"})
+    if approves_again:
+        token = api.write("auth/userpass/login/bob", {"password": "new"}, "").auth["client_token"]
+        api.write("sys/control-group/authorize", {"accessor": held["accessor"]}, token)
+    return api.call("POST", "sys/wrapping/unwrap", token=held["token"]).ok
+
+
+@compared_with(V0_9)
+def test_an_approval_does_not_outlive_a_password_reset(api, release, users):
+    released = reset_and_approve(api, users, approves_again=False)
+    with release.fixed():
+        assert not released
+
+
+@compared_with(V0_9)
+def test_an_approval_after_a_password_reset_counts(api, users):
+    assert reset_and_approve(api, users, approves_again=True)
