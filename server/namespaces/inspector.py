@@ -37,13 +37,6 @@ class InspectedPath(NamedTuple):
     needs_token: bool
 
 
-def decide_by_capability(acl: ACL, op: str, path: str, route: Route | None, names: Sequence[PathName]) -> Decision:
-    """Decide whether any request is allowed. Required wrapping or parameters keep nobody out, as anyone can comply."""
-    if route is not None and (decision := acl.decide_without_body(op, path, route, names)).conditional:
-        return decision
-    return acl.decide(op, path, route, names=names)
-
-
 class Inspector:
     """Inspects one namespace. Without a request, a method reads outside any transaction."""
 
@@ -68,9 +61,14 @@ class Inspector:
 
     def can_read(self, acls: tuple[ACL, ...], path: str) -> bool:
         resolved = resolve_by_route(self._tenant.router, "read", path)
-        return any(
-            decide_by_capability(acl, "read", resolved.path, resolved.route, resolved.names).allowed for acl in acls
-        )
+        return any(self.decide(acl, "read", resolved.path, resolved.route, resolved.names).allowed for acl in acls)
+
+    @staticmethod
+    def decide(acl: ACL, op: str, path: str, route: Route | None, names: Sequence[PathName]) -> Decision:
+        """Decide by capability. Required wrapping or parameters keep nobody out, because anyone can comply."""
+        if route is not None and (decision := acl.decide_without_body(op, path, route, names)).conditional:
+            return decision
+        return acl.decide(op, path, route, names=names)
 
     def api_path(self, operation: str, path: str) -> str:
         """Convert a KV path, as ``caveau kv get`` takes it, to the API path for an operation. Other paths are returned

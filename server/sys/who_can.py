@@ -30,7 +30,7 @@ from ..access.tokens.entry import TokenEntry
 from ..identity.records import Entity, Profile
 from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
-from ..namespaces.inspector import InspectedPath, Inspector, decide_by_capability
+from ..namespaces.inspector import InspectedPath, Inspector
 from .login_templates import depends_on_login, may_match
 
 _LIST_PATHS: Final[Mapping[str, str]] = {
@@ -327,7 +327,7 @@ async def _holders_with_access(
     for inspector in inspectors:
         path = full_path.removeprefix(inspector.routing.namespace.path)
         async for holder in _all_holders(inspector):
-            decision = decide_by_capability(holder.acl, operation, path, resolved.route, resolved.names)
+            decision = inspector.decide(holder.acl, operation, path, resolved.route, resolved.names)
             if decision.allowed and decision.policies:
                 yield _format_holder(inspector, holder) | {"policies": sorted(decision.policies)}
             elif barred := holder.acl.blocked_rule(operation, path):
