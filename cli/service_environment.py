@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import tempfile
@@ -43,8 +44,6 @@ def service_variables(config_paths: Iterable[str | Path], *, user: str = "root")
     if not directives:
         yield {}
         return
-    import shutil  # slow to import
-
     with tempfile.TemporaryDirectory(prefix="caveau-", dir="/run") as name:
         directory = Path(name)
         variables = _ask_systemd(directives, directory)

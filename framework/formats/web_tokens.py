@@ -52,7 +52,7 @@ class Jws:
         """
         from jwt import Key, PyJWTError
 
-        algorithm = self.header.get("alg")
+        algorithm = self.header.get("alg", "")
         if algorithm not in algorithms:
             return False
         try:
