@@ -9,6 +9,7 @@ from caveau.framework.errors import PermissionDenied, Unavailable
 from caveau.server.access.requests.request import LogicalRequest, Outcome
 from caveau.server.pipeline.token_uses import TokenUses
 from caveau.tests.server import leasing
+from caveau.tests.support.waiting import eventually
 
 
 async def limited_request(server, num_uses):
@@ -75,8 +76,12 @@ async def test_the_leases_of_a_token_are_revoked_if_its_last_use_is_interrupted(
     await server.unseal()
     assert await leasing.alive(server, lease)
     server.clock.advance(11)
-    await server.reap()
-    assert not await leasing.alive(server, lease)
+
+    async def is_revoked():  # The background task may be in the middle of it.
+        await server.reap()
+        return not await leasing.alive(server, lease)
+
+    await eventually(is_revoked)
 
 
 async def test_a_long_last_request_keeps_its_token_and_leaves_nothing(server):
