@@ -49,6 +49,11 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "storage_writes_failing",
         "storage.writes_failing",
     ),
+    "storage_index": ProblemKind(
+        "An index disagrees with its records",
+        "Run `caveau operator verify -repair`, and then repeat your recent revocations.",
+        ends_with_role=True,
+    ),
     "storage_replaced": ProblemKind(
         "The disk is failing",
         "Replace the disk. Then delete the directory with the damaged files, and run `caveau operator verify`.",

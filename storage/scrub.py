@@ -106,7 +106,8 @@ class Scrub:
         worked = time.monotonic() - self._working_since
         return min(worked * _PAUSE_FACTOR, _MAX_PAUSE_SECONDS) if self.throttled else 0.0
 
-    async def _pause(self) -> None:
+    async def pause(self) -> None:
+        """Let requests run, for longer if the pass is throttled."""
         await asyncio.sleep(self._pause_seconds())
         self._working_since = time.monotonic()
 
@@ -114,7 +115,7 @@ class Scrub:
         total = 0
         async for keys in key_batches(self._physical):
             total += len(keys)
-            await self._pause()
+            await self.pause()
         return total
 
     async def _check_entries(self, keys: Sequence[str]) -> None:
@@ -126,7 +127,7 @@ class Scrub:
                     if value is not None and decrypt_intact(self._barrier.decrypt, key, value) is None:
                         await self._check_entry(key)
                     await yielder.maybe_yield()
-                await self._pause()
+                await self.pause()
         except DamagedFile:  # find out which entries are affected
             for key in keys:
                 await self._check_entry(key)

@@ -29,6 +29,7 @@ _DATABASE_SUFFIXES = (".db", ".sqlite", ".sqlite3")
 _TITLES = {
     "entry": "Damaged entry",
     "file": "Damaged file",
+    "index": "Inconsistent index",
     "writes": "Writes are failing",
     "lost_writes": "Writes may have been lost",
     "backup": "Backup is failing",
@@ -62,12 +63,19 @@ _REPAIR_FILES_ADVICE = (
 )
 _SERVER_ADVICE = {
     "entry": "Run `caveau operator verify -repair`. If entries remain damaged, add `-snapshot=FILE` to restore them "
-    "from another snapshot. You can also overwrite them, or add `-discard` to delete all of them.",
+    "from another snapshot, or `-discard` to delete all of them. A damaged KV secret or policy can also be written "
+    "again.",
+    "index": "Run `caveau operator verify -repair`, and then repeat your recent revocations. If a membership remains, "
+    "write the group's members again with `caveau write identity/group/id/ID member_entity_ids=... "
+    "member_group_ids=...`.",
     "file": _REPAIR_FILES_ADVICE,
     "writes": "Check that the disk has free space and is writable.",
 }
-_DIRECTORY_ADVICE = {"entry": _REPAIR_FILES_ADVICE, "file": _REPAIR_FILES_ADVICE}
-_SNAPSHOT_ADVICE = dict.fromkeys(("entry", "file"), "Use an earlier snapshot, or save a new one of intact storage.")
+_INDEX_ADVICE = {"index": "When a server is running with this data, run `caveau operator verify -repair`."}
+_DIRECTORY_ADVICE = _INDEX_ADVICE | {"entry": _REPAIR_FILES_ADVICE, "file": _REPAIR_FILES_ADVICE}
+_SNAPSHOT_ADVICE = _INDEX_ADVICE | dict.fromkeys(
+    ("entry", "file"), "Use an earlier snapshot, or save a new one of intact storage."
+)
 _SEALED_ADVICE = "If the server does not unseal, stop it and run `caveau operator verify` on its data directory."
 _NOT_DECRYPTED_NOTE = "The entries were not decrypted. To check them too, add -keys-file or, with auto-unseal, -config."
 
@@ -166,7 +174,7 @@ def _scrub(run: Invocation) -> dict[str, Any]:
 
 
 def _damaged_keys(status: dict[str, Any]) -> set[str]:
-    return {problem["subject"] for problem in status["problems"] if problem["kind"] == "entry"}
+    return {problem["subject"] for problem in status["problems"] if problem["kind"] in ("entry", "index")}
 
 
 def _keys_of_named_entries(names: Sequence[str], problems: list[dict[str, str]]) -> list[str]:

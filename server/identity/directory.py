@@ -50,7 +50,7 @@ class Directory(Folder[T]):
 
         If no alias has exactly this name, one that differs in case counts, unless ``mount`` distinguishes the two.
         """
-        shared_key, exact_key = self._alias_name_keys(accessor, name)
+        shared_key, exact_key = self.alias_name_keys(accessor, name)
         record = await self._get_by_index(view, exact_key)
         # An older node may have renamed the alias without deleting this entry.
         if record is not None and name in alias_names(record, accessor):
@@ -90,18 +90,18 @@ class Directory(Folder[T]):
     async def save(self, view: View, new: T, old: T | None = None) -> None:
         """Store an entity or group and update its index entries. ``old`` is the previous version."""
         self.put(view, new.id, new)
-        before, after = set() if old is None else self._index_keys(old), self._index_keys(new)
+        before, after = set() if old is None else self.index_keys(old), self.index_keys(new)
         await self._unlink(view, new.id, before - after)
         await self._link(view, new, after - before)
 
     async def remove(self, view: View, record: T) -> None:
         """Delete an entity or group and its index entries."""
         self.delete(view, record.id)
-        await self._unlink(view, record.id, self._index_keys(record))
+        await self._unlink(view, record.id, self.index_keys(record))
 
     async def take_over_index(self, view: View, record: T, removed: T) -> None:
         """Point the index entries that ``removed`` had taken from ``record``, while that was damaged, back to it."""
-        await self._link(view, record, self._index_keys(record) & self._index_keys(removed))
+        await self._link(view, record, self.index_keys(record) & self.index_keys(removed))
 
     async def _link(self, view: View, record: T, index_keys: set[str]) -> None:
         """Write these index entries of a record, but only one of the two for the name of an alias.
@@ -110,7 +110,7 @@ class Directory(Folder[T]):
         exact name. The index thus needs no conversion when a mount becomes case-sensitive.
         """
         for alias in record.aliases:
-            keys = shared_key, exact_key = self._alias_name_keys(alias.mount_accessor, alias.name)
+            keys = shared_key, exact_key = self.alias_name_keys(alias.mount_accessor, alias.name)
             if not index_keys.isdisjoint(keys):
                 holder = await self._get_by_index(view, shared_key)
                 used, unused = keys if holder is None or holder.id == record.id else (exact_key, shared_key)
@@ -120,7 +120,7 @@ class Directory(Folder[T]):
         for index_key in index_keys:
             view.put(index_key, record.id.encode())
 
-    def _alias_name_keys(self, accessor: str, name: str) -> tuple[str, str]:
+    def alias_name_keys(self, accessor: str, name: str) -> tuple[str, str]:
         folder = f"{self._alias_names}{accessor}/"
         return folder + name_key(name), folder + exact_name_key(name)
 
@@ -154,11 +154,12 @@ class Directory(Folder[T]):
         while await area.run(delete_batch):
             pass
 
-    def _index_keys(self, record: T) -> set[str]:
+    def index_keys(self, record: Entity | Group) -> set[str]:
+        """Return the keys of a record's index entries, with both of those that the name of an alias can have."""
         keys = {self._names + name_key(record.name), *(self._merged + id_ for id_ in record.merged)}
         keys |= {f"{self._grants}{grant.mount}/{record.id}" for grant in record.grants}
         for alias in record.aliases:
-            keys |= {self._aliases + alias.id, *self._alias_name_keys(alias.mount_accessor, alias.name)}
+            keys |= {self._aliases + alias.id, *self.alias_name_keys(alias.mount_accessor, alias.name)}
         return keys
 
 
@@ -175,12 +176,21 @@ class GroupStore(Directory[Group]):
     async def members(self, view: ReadView, group_id: str) -> list[str]:
         return list(await view.list(f"{self._members}{group_id}/"))
 
+    async def effective_members(self, view: ReadView, group_id: str) -> set[str]:
+        """Return the entities that get a group's policies. This reads the groups of every entity."""
+        members, yielder = set(), CooperativeYield()
+        for entity_id in await view.list(self._groups_of):
+            if group_id in await self.direct_group_ids(view, entity_id):
+                members.add(entity_id)
+            await yielder.maybe_yield()
+        return members
+
     async def add_member(self, view: View, group_id: str, entity_id: str) -> None:
-        """Add an entity to a group, in both membership indexes. Does nothing if it is already a direct member."""
+        """Add an entity to a group, in both membership indexes."""
         ids = await self.direct_group_ids(view, entity_id)
         if group_id not in ids:
             view.put(self._groups_of + entity_id, orjson.dumps(sorted([*ids, group_id])))
-            view.put(f"{self._members}{group_id}/{entity_id}", b"")
+        view.put(f"{self._members}{group_id}/{entity_id}", b"")
 
     async def remove_member(self, view: View, group_id: str, entity_id: str) -> None:
         remaining = [id_ for id_ in await self.direct_group_ids(view, entity_id) if id_ != group_id]
@@ -217,16 +227,16 @@ class GroupStore(Directory[Group]):
             while await area.run(partial(remove_batch, name=name)):
                 pass
 
-    async def set_members(self, view: View, group_id: str, entity_ids: set[str]) -> None:
-        """Replace the members of a group. All of ``entity_ids`` must exist."""
-        current_ids, yielder = set(await self.members(view, group_id)), CooperativeYield()
+    async def set_members(self, view: View, group_id: str, current_ids: set[str], entity_ids: set[str]) -> None:
+        """Replace the members ``current_ids`` of a group. All of ``entity_ids`` must exist."""
+        yielder = CooperativeYield()
         for id_ in sorted(current_ids ^ entity_ids):
             await yielder.maybe_yield()
             await (self.add_member if id_ in entity_ids else self.remove_member)(view, group_id, id_)
 
     async def delete_group(self, view: View, group: Group) -> None:
         """Delete a group, and remove it from its members, member groups and parent groups."""
-        await self.set_members(view, group.id, set())
+        await self.set_members(view, group.id, set(await self.members(view, group.id)), set())
         for id_ in group.member_groups:
             if (child := await self.get(view, id_)) is not None:
                 await self.save(view, replace(child, parents=_without(child.parents, group.id)), child)

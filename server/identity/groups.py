@@ -9,6 +9,7 @@ from ...framework import Field, NoParams, Params, Response, delete, list_, read,
 from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.leniency import vault_would_reject
+from ...framework.toolkit.intact_reads import IntactView
 from ...framework.vault_types import metadata_problem
 from ...framework.wire import ANY_CASE
 from ..access.requests.request import CoreRequest
@@ -112,15 +113,26 @@ class GroupRoutes(RouteGroup):
         group = await look_up(self.router, self.identity.view(req), self.identity.groups, p)
         return None if group is None else await self._format_group(req, group)
 
+    @property
+    def _other_sides(self) -> IntactView:
+        """The view in which a write that repeats a group's members looks at the members' side of the memberships.
+
+        After a repair by an earlier release, the two sides can disagree, and repeating the change must then take
+        effect. This reads every entity or group, so it is outside the transaction, which any login would abort.
+        """
+        return IntactView(self.identity.area.committed)
+
     async def _set_member_entities(self, req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
         """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
         identity, view = self.identity, self.identity.view(req)
         members = set(await identity.groups.members(view, group.id))
+        if members == entity_ids and group.modify_index > 1:
+            members = await identity.groups.effective_members(self._other_sides, group.id)
         await self.requirements.release_members(req, group, members - entity_ids)
         for id_ in sorted(entity_ids - members):
             if await identity.entities.get(view, id_) is None:
                 raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
-        await identity.groups.set_members(view, group.id, entity_ids)
+        await identity.groups.set_members(view, group.id, members, entity_ids)
 
     async def _set_member_groups(self, req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
         """Replace the member groups of a group. Raises InvalidRequest if one does not exist or would create a cycle."""
@@ -133,6 +145,9 @@ class GroupRoutes(RouteGroup):
                 raise MultipleErrors(f'invalid member group ID "{id_[:64]}"')
             if id_ in ancestors:
                 raise InvalidRequest(f'cyclic relationship detected for member group ID "{id_}"')
+        if member_groups == group.member_groups and group.modify_index > 1:
+            children = [id_ async for id_, other in groups.items(self._other_sides) if group.id in other.parents]
+            group = replace(group, member_groups=tuple(children))
         await self.requirements.release_members(req, group, (), set(group.member_groups).difference(member_groups))
         return await groups.set_member_groups(view, group, member_groups)
 

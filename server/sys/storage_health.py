@@ -14,7 +14,7 @@ from ...framework.wire import PAIRS
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..maintenance.integrity.lost_writes import LostWrites
-from ..maintenance.integrity.monitor import StorageMonitor
+from ..maintenance.integrity.monitor import INDEX_PROBLEM, StorageMonitor
 from ..maintenance.integrity.repair import repair_entries
 from ..mounts.entry_names import EntryNames
 from ..mounts.route_groups import RouteGroup
@@ -52,6 +52,9 @@ class StorageHealthRoutes(RouteGroup):
         monitor = self.monitor
         names = await EntryNames.load(root_view(req)) if monitor.health.count("entry") else EntryNames()
         scrub = monitor.scrub
+        findings = [(each.kind, each.subject, each.detail, each.since) for each in monitor.findings()]
+        links = monitor.health.problems.of_kind(INDEX_PROBLEM).values()
+        findings += [("index", each.subject, each.cause, each.since) for each in links]
         return {
             "running": scrub is not None,
             "entries_checked": scrub.checked if scrub else monitor.last_entries,
@@ -65,13 +68,13 @@ class StorageHealthRoutes(RouteGroup):
             ],
             "problems": [
                 {
-                    "kind": finding.kind,
-                    "subject": finding.subject,
-                    "name": names.describe(finding.subject) if finding.kind == "entry" else finding.subject,
-                    "detail": finding.detail,
-                    "since": optional_rfc3339(finding.since),
+                    "kind": kind,
+                    "subject": subject,
+                    "name": names.describe(subject) if kind == "entry" else subject,
+                    "detail": detail,
+                    "since": optional_rfc3339(since),
                 }
-                for finding in monitor.findings()
+                for kind, subject, detail, since in findings
             ],
         }
 

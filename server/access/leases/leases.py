@@ -178,7 +178,7 @@ class Leases:
     def add(self, view: View, entry: LeaseEntry) -> None:
         """Store a lease record with its token pointer and index entries."""
         self.index.add(view, entry.id, entry.dump())
-        for key in self._pointer_keys(entry):
+        for key in pointer_keys(self._namespace.id, entry):
             view.put(key, b"", new=True)
         if entry.due:
             self._expiry.add(view, entry.due, LEASE_KIND, escape(entry.id))
@@ -270,13 +270,8 @@ class Leases:
         if (job := self.revocation_job(entry.id)).problem:
             txn.on_commit(job.clear)
         self._unschedule(txn, entry)
-        for key in self._pointer_keys(entry):
+        for key in pointer_keys(self._namespace.id, entry):
             txn.delete(key)
-
-    def _pointer_keys(self, entry: LeaseEntry) -> list[str]:
-        folders = [token_leases_prefix(entry.token)]
-        folders += [f"{_entity_leases_prefix(entity)}{entry.token}/" for entity in entry.entities]
-        return [f"{folder}{self._namespace.id}.{escape(entry.id)}" for folder in folders if entry.token]
 
     async def delete_stale_pointers(self) -> None:
         """Delete the entities' pointers to the leases that release 0.4.0 has revoked."""
@@ -295,6 +290,13 @@ class Leases:
             self._expiry.remove(txn, entry.due, LEASE_KIND, escape(entry.id))
         if entry.irrevocable:
             self.index.unmark_irrevocable(txn, entry.id)
+
+
+def pointer_keys(namespace_id: str, entry: LeaseEntry) -> list[str]:
+    """Return the keys through which the revocation of a token or of its entities finds a lease."""
+    folders = [token_leases_prefix(entry.token)]
+    folders += [f"{_entity_leases_prefix(entity)}{entry.token}/" for entity in entry.entities]
+    return [f"{folder}{namespace_id}.{escape(entry.id)}" for folder in folders if entry.token]
 
 
 def _entity_leases_prefix(entity: str) -> str:

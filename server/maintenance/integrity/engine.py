@@ -6,6 +6,8 @@ An exact copy is used if there is one. Otherwise:
 2. A secret or a certificate comes from the snapshot. So does any other entry, but only with the owner's consent.
 3. Any other entry stays damaged, so that the requests that depend on it fail, until the owner discards it.
 
+Index entries are then derived from their records (see ``links/``).
+
 See docs/backup.md for what this guarantees.
 """
 
@@ -16,15 +18,16 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Protocol
 
-from ....framework.errors import DamagedEntry
+from ....framework.errors import DamagedEntry, DamagedFile
 from ....framework.repair import RepairResult, Risk
 from ....framework.storage import View
-from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact
+from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact, is_stored
 from ....storage.damaged_keys import original_key
 from ...mounts.layout import ENTITY_INDEX_KEY, NAMESPACES
 from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY, can_return, detach_mount, detach_namespace
 from ..snapshots.records import is_ledger_key
-from .links import LINK_KEY
+from .links.entries import Correction
+from .links.scan import CREDENTIAL_LINK, IDENTITY_LINK, Links
 from .lost_tokens import revoke_lost_token
 from .risks import Risks
 
@@ -73,6 +76,9 @@ class Target(Protocol):
 
     def older_copy(self, key: str) -> bytes: ...
 
+    def may_be_missing(self, key: str) -> bool:
+        """Return whether damage to a file may be the reason that there is no entry at ``key``."""
+
     def allows_older(self, key: str, risk: Risk) -> bool:
         """Return whether the owner consents to the older version of an entry that is not a secret or a certificate."""
 
@@ -95,15 +101,65 @@ class RepairEngine:
         self.results: dict[str, RepairResult] = {}
         self.withheld: set[str] = set()
         """The keys that are still damaged, although an older version exists."""
+        self._replaced: set[str] = set()
+        self._links = Links(target.view, target.may_be_missing, self._replaced)
 
     async def restore_exactly(self, damaged: Iterable[str]) -> list[str]:
         """Restore the entries that have an exact copy, and return the keys of the others."""
         return [key for key in sorted(damaged) if not await self._run(key, self._restore_exactly)]
 
     async def replace(self, lost: Iterable[str]) -> None:
+        """Replace the entries that have no exact copy, and make all links agree with their records."""
+        # The intact records come first, so that one from a snapshot cannot take their names.
+        can_derive, links, records = await self._derive_links(), [], []
+        for key in lost:
+            (links if can_derive and IDENTITY_LINK.fullmatch(key) else records).append(key)
         # The mounts come first, because their types show which entries are secrets.
-        for key in sorted(lost, key=lambda key: (not MOUNT_ENTRY_KEY.fullmatch(key), key)):
-            await self._run(key, self._replace)
+        for key in sorted(records, key=lambda key: (not MOUNT_ENTRY_KEY.fullmatch(key), key)):
+            if await self._run(key, self._replace) not in (None, RepairResult.LOST):
+                self._replaced.add(key)
+        if can_derive and (links or self._replaced):
+            await self._derive_links()
+        for key in sorted(links):
+            await self._run(key, self._drop_unclaimed)
+
+    async def _derive_links(self) -> bool:
+        """Apply the corrections that need no decision. Returns False if a damaged file hides some of the records."""
+        try:
+            corrections = await self._links.scan()
+        except DamagedFile:
+            return False
+        for correction in corrections:
+            if not correction.is_disputed and await self._target.run(correction.key, partial(self._derive, correction)):
+                self.withheld.discard(correction.key)
+                if self.results.get(correction.key, RepairResult.LOST) is RepairResult.LOST:
+                    self.results[correction.key] = RepairResult.REPAIRED
+        return True
+
+    async def _derive(self, correction: Correction, storage: View) -> RepairResult | None:
+        await is_stored(storage, correction.source)  # so that a concurrent change of the record repeats this step
+        if correction not in await self._links.corrections(correction.source):
+            return None
+        # A damaged link has made requests fail, but a missing or wrong one may have let a revocation succeed in vain.
+        stored = await self._view.stored.get(correction.key)
+        if stored is None or self._view.is_intact(correction.key, stored):
+            await self._target.raise_alarm()
+        if correction.value is None:
+            storage.delete(correction.key)
+        else:
+            storage.put(correction.key, correction.value)
+        return RepairResult.REPAIRED
+
+    async def _drop_unclaimed(self, key: str, stored: bytes, storage: View) -> RepairResult:
+        """Delete a damaged link that no record claims, unless it may belong to a record that is still damaged.
+
+        Without the link to such a record, a disabled user would get a new entity at the next login.
+        """
+        await self._target.raise_alarm()  # its key may be what is left of another one
+        if key.startswith(tuple(self._links.with_unreadable_identities)):
+            return RepairResult.LOST
+        storage.delete(key)
+        return RepairResult.REPAIRED
 
     async def _run(
         self, key: str, replace: Callable[[str, bytes, View], Awaitable[RepairResult | None]]
@@ -156,7 +212,7 @@ class RepairEngine:
             return RepairResult.LOST
         elif risk is not Risk.ESSENTIAL and key not in self._discard:
             result = RepairResult.LOST
-        elif LINK_KEY.fullmatch(key):
+        elif CREDENTIAL_LINK.fullmatch(key):
             storage.put(key, b"")
             result = RepairResult.REBUILT
         elif is_mount:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
@@ -29,6 +29,7 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("caveau.server.integrity.monitor")
 
+INDEX_PROBLEM = "storage_index"
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20
 _REPLACED = "the disk has damaged the server's data. What was replaced is in"
@@ -112,6 +113,7 @@ class StorageMonitor:
             await scrub.run()
             await self.seal_check.run()
             await self.health.heal(after_scrub=True)
+            await self._check_links(scrub)
             await self._check_start_files()
             await self.report_replaced_files()
             await self._report_unhealed_difference()
@@ -128,6 +130,23 @@ class StorageMonitor:
     async def check_seal(self) -> None:
         """Verify only the entries that the next unseal needs, and report their damage."""
         await self.seal_check.run()
+
+    async def _check_links(self, scrub: Scrub) -> None:
+        """Report the records that disagree with their links. Only the active node could correct that."""
+        from .engine import UncachedView
+        from .links.scan import Links, describe
+
+        barrier, causes = self._seal.barrier, {}
+        if self._role().is_leader:
+            with suppress(DamagedFile):  # the scrub has reported it
+                for correction in await Links(UncachedView(barrier.physical, barrier.decrypt)).scan(scrub.pause):
+                    if not self.health.has("entry", correction.key):
+                        causes[correction.key] = describe(correction, self.entry_name)
+        self._problems.replace(INDEX_PROBLEM, causes)
+
+    def forget_links(self, repaired: Container[str]) -> None:
+        for key in [key for key in self._problems.of_kind(INDEX_PROBLEM) if key in repaired]:
+            self._problems.clear(INDEX_PROBLEM, key)
 
     async def _check_start_files(self) -> None:
         from .start_files import check_start_files

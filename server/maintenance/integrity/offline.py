@@ -15,7 +15,10 @@ from ....storage.repair.location import Location
 from ....storage.repair.readable_copy import copy_readable_rows
 from ....storage.snapshot_file import incomplete_reason
 from ....storage.snapshots.scratch import temporary_directory
+from ...mounts.entry_names import EntryNames
 from ..snapshots.reader import SnapshotReader, open_snapshot
+from .engine import UncachedView
+from .links.scan import Links, describe
 
 Unseal = Callable[[SnapshotReader], Awaitable[None]]
 """Unseals a state if the keys are available, and otherwise leaves it sealed."""
@@ -99,4 +102,10 @@ async def _decrypt_entries(result: Verification, state: SnapshotReader, unseal: 
         result.decrypted = True
         result.problems += [
             {"kind": "entry", "subject": key, "name": name, "detail": ""} for key, name in damaged.items()
+        ]
+        corrections = await Links(UncachedView(state.state, state.barrier.decrypt)).scan()
+        result.problems += [
+            {"kind": "index", "subject": each.key, "name": each.key, "detail": describe(each, EntryNames().describe)}
+            for each in corrections
+            if each.key not in damaged
         ]

@@ -76,6 +76,9 @@ class _RunningServer:
     def older_copy(self, key: str) -> bytes:
         return self._older.get(key, b"")
 
+    def may_be_missing(self, key: str) -> bool:
+        return False
+
     def allows_older(self, key: str, risk: Risk) -> bool:
         return key in self._allow_older
 
@@ -174,6 +177,7 @@ async def repair_entries(
         async with seal.lock:
             await seal.root_key.replace()
         results[STORED_ROOT] = RepairResult.REPAIRED
+    monitor.forget_links(results)
     actions = {key: _ACTIONS[result] for key, result in results.items()}
     # Clients expect this action for every value that they have passed, even if it is an exact copy.
     passed = (key for key, _ in target.restored & older_entries.items())

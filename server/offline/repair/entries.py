@@ -20,7 +20,7 @@ from ...audit.anomalies.watcher import STORAGE_PREFIX as ANOMALIES_PREFIX
 from ...clock.timekeeper import CLOCK_KEY
 from ...maintenance.integrity.copies import FallbackSnapshot
 from ...maintenance.integrity.engine import MAX_KEY_SEARCHES, RepairEngine, Step, UncachedView
-from ...maintenance.integrity.links import LINK_KEY, LINKED_KEY, required_keys
+from ...maintenance.integrity.links.scan import referenced_records
 from ...maintenance.integrity.lost_tokens import TOKEN_KEY
 from ...maintenance.snapshots.records import STATUS_PREFIX, is_ledger_key
 from ...mounts.entry_names import EntryNames
@@ -97,17 +97,15 @@ class EntryRecovery:
             if not (key in _UNVERIFIABLE_KEYS or self.view.is_intact(key, value))
         ]
         if not (damaged or salvage.gaps or salvage.matches_digest() is False):
+            engine = RepairEngine(self, system_time())
+            asyncio.run(engine.replace(()))  # an earlier repair may have left records without their links
+            outcome.results |= engine.results
             return
         snapshot.unpack()  # this blocks, so it must not happen on the event loop
         engine = RepairEngine(self, self._newest_token_time() or system_time())  # this machine's clock may be wrong
         lost = asyncio.run(engine.restore_exactly(damaged))
         self._locate_damage(lost)
-        required = self._required_by_credentials()
-        links = {key for key in required if LINK_KEY.fullmatch(key)}
-        for key in links:
-            self._writable.put(key, b"")
-        outcome.results |= dict.fromkeys(links, RepairResult.REPAIRED)
-        for key in (missing := self._find_missing(required)):
+        for key in (missing := self._find_missing()):
             salvage.put(key, PLACEHOLDER)
         has_newer_writes = self._differs_from_snapshot({*lost, *missing, *outcome.results})
         asyncio.run(engine.replace([*lost, *missing]))
@@ -131,6 +129,9 @@ class EntryRecovery:
 
     def older_copy(self, key: str) -> bytes:
         return self._snapshot.get(key) or b""
+
+    def may_be_missing(self, key: str) -> bool:
+        return self._salvage.may_be_missing(key)
 
     def allows_older(self, key: str, risk: Risk) -> bool:
         if is_allowed := risk is Risk.ESSENTIAL or not self._withholds_older:
@@ -171,16 +172,7 @@ class EntryRecovery:
         if KeyRange() not in salvage.gaps:
             salvage.gaps = sorted({*salvage.gaps, *map(salvage.range_around, unconfirmed)})
 
-    def _required_by_credentials(self) -> set[str]:
-        """Return the keys of the entries without which a revocation would miss an intact token or lease."""
-        required = set[str]()
-        for key, value in self._salvage.entries() if self._salvage.gaps else ():
-            if LINKED_KEY.fullmatch(key) and (raw := decrypt_intact(self.view.decrypt, key, value)) is not None:
-                with suppress(ValueError, TypeError):
-                    required.update(filter(self._salvage.may_be_missing, required_keys(key, raw)))
-        return required
-
-    def _find_missing(self, required: set[str]) -> set[str]:
+    def _find_missing(self) -> set[str]:
         """Return the keys that have existed at some time, and that may be absent only because of the damage."""
         salvage = self._salvage
         if not salvage.gaps:
@@ -188,7 +180,10 @@ class EntryRecovery:
         known = {key for gap in salvage.gaps for key in self._snapshot.keys_between(*gap)}
         # These may be newer than the snapshot. Without them, data would be unreachable, and batch tokens valid again.
         known |= {owner for key, _ in salvage.entries() for owner in owner_keys(key)}
-        known |= {BATCH_GENERATION_KEY, *required}
+        known.add(BATCH_GENERATION_KEY)
+        for key, value in salvage.entries():
+            referenced = referenced_records(key, decrypt_intact(self.view.decrypt, key, value))
+            known.update(filter(salvage.may_be_missing, referenced))
         # The old record of a disabled mount would delete the data of that mount, which may have been restored since.
         return {
             key

@@ -213,6 +213,8 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
     if outcome.worse_because and not request.should_revoke_tokens(outcome):
         raise Declined(
             f"A repair would be worse than restoring the snapshot {outcome.snapshot}, because {outcome.worse_because}. "
+            "A restore also undoes every revocation since the snapshot, so the tokens that you have revoked will work "
+            "again until you revoke them again. "
             'To restore it, run "caveau setup -restore=FILE" if that command installed the server. Otherwise, copy the '
             'snapshot to another directory, move the data directory aside, start the server, and run "caveau operator '
             'raft snapshot restore -force FILE". To repair the files anyway, add -revoke-tokens.'

@@ -216,7 +216,7 @@ async def test_discarding_a_link_does_not_exempt_anything_from_its_revocation(se
     for key in await server.keys_stored(f"namespaces/root/sys/{link}"):
         await damage(server, key)
     await verify(server)
-    assert set((await repair(server, discard=True)).values()) == {"rebuilt"}
+    assert set((await repair(server, discard=True)).values()) == {"repaired"}
     await FOR_EACH_USER[Event.SESSIONS_REVOKED](bob)
     await server.reap()
     assert not any([await works(use) for use in uses])

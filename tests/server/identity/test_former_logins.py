@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.leases.leases import pointer_keys
 from caveau.server.access.logins import logins
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
@@ -337,11 +338,11 @@ async def test_offboarding_reports_the_leases_that_have_outlived_their_tokens(se
 
 
 async def test_a_tidy_deletes_the_pointer_to_a_lease_that_an_earlier_release_has_revoked(server, monkeypatch):
-    token, leases = await log_in(server, "ann"), server.tenant.leases
+    token = await log_in(server, "ann")
     kept, revoked = [(await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, token)).lease.id for _ in range(2)]
-    pointer_keys = leases._pointer_keys
     with monkeypatch.context() as patch:
-        patch.setattr(leases, "_pointer_keys", lambda entry: pointer_keys(entry)[:1])  # Release 0.4.0 has only this.
+        # Release 0.4.0 has only the first.
+        patch.setattr("caveau.server.access.leases.leases.pointer_keys", lambda *lease: pointer_keys(*lease)[:1])
         await server.call("update", "sys/leases/revoke", {"lease_id": revoked, "sync": True})
     folder = "namespaces/root/sys/lease/entity/"
     assert len(await server.keys_stored(folder)) == 2
