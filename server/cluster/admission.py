@@ -22,13 +22,13 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
 from ...framework.storage import View
+from ...storage.raft.disk_id import derive_disk_id
 from ...storage.raft.interface import Server
 from ...storage.seals.shamir import ShamirSeal
 from ..access.tokens.join_tokens import JOIN_TOKEN_PREFIX, store_join_token
 from ..config import split_address
 from ..seal.root_key import SHAMIR_KEY
 from . import proof
-from .disk_id import derive_disk_id
 from .local_node import LocalNode, MemberRecord
 from .proof import JoinRequest
 from .settings import NODE_ID_PATTERN

@@ -18,6 +18,7 @@ from ...framework.metrics import Metrics
 from ...framework.problems import Problems
 from ...storage.barrier import Barrier
 from ...storage.health import health_of
+from ...storage.raft.disk_id import load_disk_id
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Configuration, MembershipRefused, NotLeader, Server
 from ...storage.raft.transport.connection import ALPN
@@ -28,7 +29,6 @@ from .admission import NODE_PREFIX, Admission
 from .autopilot import Autopilot
 from .certificates import CA_KEY, CERT_TTL_SECONDS, RENEW_BEFORE_SECONDS, Credentials, peer_certificate
 from .cluster_metrics import ClusterMetrics
-from .disk_id import load_disk_id
 from .healing import Healer
 from .joining import Joiner
 from .key_erasure import KeyErasure
@@ -298,7 +298,7 @@ class Cluster(ClusterNode):
     async def start_networking(self) -> None:
         """Start accepting cluster connections and exchanging Raft messages, with the current credentials."""
         self.store.transport.address, self.store.transport.disk_id = self.address, self.disk_id
-        rejections = partial(rejection_problems, self.store.transport, self.node)
+        rejections = partial(rejection_problems, self.store.transport, self.node, lambda: self.engine.is_leader)
         self._problems.derive("cluster_rejection", rejections, log=True)
         self.port.serve()
         await self.store.gate.unlock()

@@ -25,6 +25,7 @@ from ...framework.stored_record import stored_fields
 from ...framework.tls.certificates import new_key
 from ...framework.tls.trust import client_context, load_certificate_chain
 from ...storage.barrier import KEYRING
+from ...storage.raft.disk_id import derive_disk_id, save_disk_id
 from ...storage.seals import WrongSealKey
 from ...storage.seals.shamir import ShamirSeal
 from ..config import join_address
@@ -33,7 +34,6 @@ from ..seal.shares import ShareConfig
 from ..seal.unseal import PendingJoin, SealCore
 from . import proof
 from .certificates import MAX_CLOCK_SKEW, Credentials
-from .disk_id import derive_disk_id, save_disk_id
 from .local_node import LocalNode
 from .proof import JoinRequest
 from .settings import JoinTarget

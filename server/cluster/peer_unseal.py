@@ -25,6 +25,7 @@ from ...framework.concurrency import tasks
 from ...framework.errors import CaveauError, StoreError
 from ...framework.host.files import write_private
 from ...framework.tls.certificates import key_pem, new_key
+from ...storage.raft.disk_id import PEER_CREDENTIALS_FILE_NAME
 from ...storage.raft.interface import Server
 from ..seal.unseal import SealCore
 from .certificates import Credentials, get_admission_id, peer_certificate
@@ -36,14 +37,13 @@ _log = logging.getLogger(__name__)
 
 PEER_CERT_TTL_SECONDS = 30 * 24 * 3600.0
 """Seconds for which a node can be down and still be unsealed by other members."""
-_FILE = "peer.json"
 _RETRY_INTERVAL_SECONDS = 1.0
 _RESPONSE_TIMEOUT_SECONDS = 10.0
 
 
 def delete_peer_credentials(directory: Path) -> None:
     """Delete ``peer.json``, so that other members can no longer unseal this node."""
-    (directory / _FILE).unlink(missing_ok=True)
+    (directory / PEER_CREDENTIALS_FILE_NAME).unlink(missing_ok=True)
 
 
 class PeerUnsealDenied(StoreError):
@@ -59,7 +59,7 @@ class PeerUnseal:
 
     def __init__(self, cluster: LocalNode, seal: SealCore, audit_unseal: AuditUnseal) -> None:
         self._cluster, self._seal, self._audit_unseal = cluster, seal, audit_unseal
-        self._file = cluster.store.settings.path / _FILE
+        self._file = cluster.store.settings.path / PEER_CREDENTIALS_FILE_NAME
         self._request_task: asyncio.Task[None] | None = None
         self._response_tasks = tasks.Group()
         self.outdated = False

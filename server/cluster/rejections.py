@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
 
-from ...storage.raft.transport.gatekeeper import COPY, DROPPED
+from ...storage.raft.transport.gatekeeper import COPY, DROPPED, HAS_COPY
 from ...storage.raft.transport.tls import TlsTransport
 
 _UNTRUSTED_SECONDS = 5.0  # members change their CA one after another when another cluster's snapshot is restored
 REJOIN_ADVICE = "Stop the node, empty its data directory, and join it again. Do not recover the cluster from it."
 
 
-def rejection_problems(transport: TlsTransport, node: str) -> dict[str, str]:
+def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[], bool]) -> dict[str, str]:
     """Return the causes of the problems of the kind ``cluster_rejection``, by subject."""
     # The rejected process is the original if its copy has taken over as after a move. The copy then has the newer data.
     causes = {
@@ -19,6 +20,12 @@ def rejection_problems(transport: TlsTransport, node: str) -> dict[str, str]:
         f"the two machines is probably a copy of the other: stop the process at {host}"
         for peer, host in transport.gatekeeper.copies().items()
     }
+    # The owner watches the leader. It sees the copy of a follower itself, but its own copy dials only the others.
+    if is_leader() and (peer := transport.gatekeeper.rejected_by(HAS_COPY)):
+        causes[f"copy of {node}"] = (
+            f"a second process has the identity of this node, and node {peer} rejects it. One of the two machines is "
+            f"probably a copy of the other: stop the process whose address the problems of node {peer} name"
+        )
     for connection in transport.open_connections:
         if connection.peer and connection.identity in transport.dropped_disks:
             lost = connection.identity[0]

@@ -54,8 +54,17 @@ class Configuration:
     servers: tuple[Server, ...] = ()
     index: int = 0
     dropped_disks: tuple[DiskIdentity, ...] = ()
-    """The members that a recovery from lost quorum has given up. They may return and elect a leader of their own. No
-    other non-member can be ignored, because it may be a leader that was added later."""
+    """The disks that a recovery from lost quorum has given up, including the survivor's under its old ID. They may
+    return and elect a leader of their own. No other non-member can be ignored, because it may be a leader that was
+    added later."""
+
+    def accepts_removal_by(self, peer: str) -> bool:
+        """Return whether a node may believe ``peer`` that it was removed.
+
+        To the lost nodes of a recovery, every member of the new cluster is a replaced disk or a stranger, so they tell
+        it to stop. Not all of them are in ``dropped_disks``, and their log may be longer. Only a member is credible.
+        """
+        return not self.dropped_disks or self.find(peer) is not None
 
     @property
     def voters(self) -> tuple[Server, ...]:

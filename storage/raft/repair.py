@@ -8,8 +8,10 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 from ...framework.errors import StoreError
+from ...framework.host.files import sync_path
 from ...framework.host.paths import is_directory
 from ...framework.records import record_class
+from .disk_id import IDENTITY_FILE_NAMES, read_disk_id
 from .interface import Configuration, DiskIdentity, Server
 from .log.disk import Directory
 from .log.raft_log import RaftLog
@@ -40,7 +42,8 @@ def inspect(path: Path) -> Position:
 def force(path: Path, servers: Sequence[Server]) -> Position:
     """Replace the configuration with ``servers``, and apply the whole log, committed or not.
 
-    This is safe only on the most up-to-date surviving node.
+    This is safe only on the most up-to-date surviving node. The node also gives up its disk ID, so that it is no member
+    for any lost node. The configuration cannot list all of those, because some may have joined while this node was off.
     """
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs at least one voter")
@@ -52,7 +55,8 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
             )
         unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
         state_machine.apply(to_updates(unapplied))
-        dropped = dropped_disks(log.previous_configuration, log.configuration, servers)
+        dropped = dropped_disks(log.previous_configuration, log.configuration, servers, read_disk_id(path))
+        _delete_identity(path)  # first, because an interrupted recovery takes the old ID from the old configuration
         configuration = Configuration(tuple(servers), state_machine.index, dropped)
         state_machine.force_configuration(configuration)
         log.reset(state_machine.index, state_machine.term, configuration)
@@ -62,12 +66,28 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
         return Position(state_machine.term, state_machine.index, state_machine.index, configuration)
 
 
+def _delete_identity(path: Path) -> None:
+    try:
+        for name in IDENTITY_FILE_NAMES:
+            (path / name).unlink(missing_ok=True)
+        sync_path(path)
+    except OSError as error:
+        raise StoreError(f"{error.filename or path}: {error.strerror}") from error
+
+
 def dropped_disks(
-    previous: Configuration, latest: Configuration, servers: Sequence[Server]
+    previous: Configuration, latest: Configuration, servers: Sequence[Server], own_disk_id: str = ""
 ) -> tuple[DiskIdentity, ...]:
-    """Return the disks that are given up. The lost nodes may not have the latest configuration yet."""
+    """Return the disks that are given up, including this node's own under its old ID.
+
+    The lost nodes may not have the latest configuration yet. Each other survivor replaces its own disk ID.
+    """
     kept = {server.id for server in servers}
-    lost = {(old.id, old.disk_id) for old in (*previous.servers, *latest.servers) if old.disk_id and old.id not in kept}
+    lost = {
+        (old.id, old.disk_id)
+        for old in (*previous.servers, *latest.servers)
+        if old.disk_id and (old.id not in kept or len(kept) == 1 or old.disk_id == own_disk_id)
+    }
     # A second recovery can list a node again that the first one has omitted, unless it has joined on a new disk since.
     earlier = {(node, disk) for node, disk in latest.dropped_disks if node not in kept or latest.find(node)}
     return tuple(sorted(lost | earlier))

@@ -74,7 +74,7 @@ class MembershipSearch:
             self._join_with_shares: 3, self._join_with_token: 4, self._return_old_disk: 4, self._remove: 1,
             self._promote: 1, self._demote: 1, self._seal: 1, self._step_down: 3, self._rekey: 1, self._lock_down: 1,
             self._crash: 2, self._crash_leader: 1, self._restart: 3, self._partition: 1, self._end_faults: 1,
-            self._run_copy: 2, self._recover: 1,
+            self._run_copy: 2, self._recover: 1, self._recover_after_join: 1,
         }  # fmt: skip
         await self._nodes[0].write("sys/mounts/kv", type="kv")
         client = asyncio.create_task(self._keep_writing())
@@ -203,24 +203,49 @@ class MembershipSearch:
         """Give up all nodes but the leader. They return first, and reach a later term if they have a quorum."""
         await self._end_faults(fallback)
         survivor = self._leader()
-        members = survivor.raft_status.configuration
-        lost = [node for node in self._nodes if node is not survivor]
-        self._note(f"    {survivor.name} is recovered")
-        for node in (*lost, survivor):  # the leader last, so that it has every write
+        address = survivor.raft_status.configuration.find(survivor.name).address
+        for node in sorted(self._nodes, key=lambda node: node is survivor):  # so that the leader has every write
             await self._crash(node)
+        await self._force(survivor, address)
+        await self._end_faults(fallback)
+
+    async def _recover_after_join(self, fallback: Node) -> None:
+        """Recover a node that was off while another one joined. That one leads the lost nodes when they return."""
+        await self._end_faults(fallback)
+        survivor = self._leader()
+        members, stored = survivor.raft_status.configuration, dict(self._sent_at)
+        strangers = [node for node in self._nodes if not members.find(node.name)]
+        if not strangers or len(members.voters) < 3:  # the others need a quorum
+            return
+        await self._crash(survivor)
+        await asyncio.sleep(_PATIENCE_SECONDS)
+        await self._join(strangers[0])
+        await asyncio.sleep(_PATIENCE_SECONDS)
+        for node in self._nodes:
+            await self._crash(node)
+        await asyncio.sleep(1)
+        self._sent_at = stored  # A recovery gives up the writes that only the lost nodes have.
+        await self._force(survivor, members.find(survivor.name).address)
+        for _ in range(10):
+            if strangers[0].raft_status.role != "leader":
+                await self._send(strangers[0], "sys/step-down")
+                await asyncio.sleep(2)
+        await self._end_faults(fallback)
+
+    async def _force(self, survivor: Node, address: str) -> None:
+        """Recover a node while all are stopped, and then start the others."""
+        self._note(f"    {survivor.name} is recovered")
+        lost = [node for node in self._nodes if node is not survivor]
         for node in lost:
             for disk in self._disks[node]:
                 disk.removed_at, disk.is_given_up = min(disk.removed_at, _now()), True
-        await asyncio.to_thread(
-            force, survivor.home / "data", [Server(survivor.name, members.find(survivor.name).address)]
-        )
+        await asyncio.to_thread(force, survivor.home / "data", [Server(survivor.name, address)])
         for node in lost:
             await node.start()
             await self._unseal(node)
         for node in lost * 2:
             await asyncio.sleep(2)
             await self._send(node, "sys/step-down")
-        await self._end_faults(fallback)
 
     def _leader(self) -> Node:
         """Return the leader, once the faults have ended."""

@@ -59,6 +59,16 @@ async def test_a_copy_is_rejected_and_reported_until_it_stops(tmp_path, sends_in
         assert not problems_of(a)
 
 
+async def test_a_leader_reports_its_own_copy(tmp_path):
+    async with three_servers(tmp_path) as servers:
+        a = servers.nodes["a"]
+        copy = await start_copy(servers, "a")
+        await eventually(lambda: "has the identity of this node" in problems_of(a))
+        await copy.stop()
+        await asyncio.sleep(20)
+        assert not problems_of(a)
+
+
 async def test_the_original_displaces_a_copy_that_connected_while_it_was_cut_off(tmp_path):
     async with three_servers(tmp_path) as servers:
         a, b, c = servers.nodes.values()
@@ -88,6 +98,9 @@ async def test_a_node_that_lost_power_is_not_taken_for_a_copy(tmp_path, moves):
         else:
             Network.current.partition(())
             await servers.start("c")
+        started = asyncio.get_running_loop().time()
+        await eventually(lambda: len(c.raft_status.connected) == 2, 60)
+        assert asyncio.get_running_loop().time() - started < 5  # The dead connections last for ten seconds.
         await a.write("sys/mounts/kv", type="kv")
         index = a.raft_status.commit_index
         await eventually(lambda: c.raft_status.last_applied >= index and (address_of(a, "c") != address) == moves, 60)
@@ -107,7 +120,7 @@ async def test_a_recovered_cluster_ignores_the_nodes_that_it_has_given_up(tmp_pa
         await (d := servers.add_spare("d")).start()
         await servers.unseal("d")
         await eventually(lambda: len(a.raft_status.configuration.voters) == 2)
-        assert len(d.raft_status.configuration.dropped_disks) == 2
+        assert len(d.raft_status.configuration.dropped_disks) == 3
         for node in (d, a):
             await node.stop()
         for name in "bc":
@@ -122,6 +135,95 @@ async def test_a_recovered_cluster_ignores_the_nodes_that_it_has_given_up(tmp_pa
         assert a.raft_status.term < 10
         assert "node b at 127.0.0.1 was given up" in problems_of(a)
         assert "the cluster was recovered on node a" in problems_of(b) or b.raft_status.removed
+
+
+async def lose_nodes_that_outgrew(servers, survivors):
+    """Stop all nodes after others have joined that the ``survivors`` never knew. Return the names of the lost ones."""
+    lost = [name for name in servers.nodes if name not in survivors]
+    for name in survivors:
+        await servers.nodes[name].stop()
+    leader = servers.nodes[await servers.leader()]
+    for name in "xy":
+        (node := servers.add_spare(name)).retries_join, node.token = False, leader.token
+        await node.start()
+        await node.write("sys/storage/raft/join", leader_api_addr=leader.url)
+        await servers.unseal(name)
+    for number in range(60):  # so that their configuration has a later index than any in the new cluster
+        await leader.write(f"cubbyhole/{number}", value="1")
+    await eventually(lambda: len(leader.raft_status.configuration.voters) == len(servers.nodes), 60)
+    await leader.write("sys/storage/raft/demote", server_id=lost[0])
+    for name in (*lost, "x", "y"):
+        await servers.nodes[name].stop()
+    return [*lost, "x", "y"]
+
+
+async def start_under_unknown_leader(servers, lost):
+    for name in lost:
+        await servers.start(name)
+    while (leader := await servers.leader()) not in "xy":
+        await servers.nodes[leader].request("POST", "sys/step-down")
+        await asyncio.sleep(1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("survivors", ["a", "ab"])
+async def test_survivors_ignore_lost_nodes_that_they_never_knew(tmp_path, survivors):
+    async with three_servers(tmp_path, extra_config='seal "peer" {}') as servers:
+        a = servers.nodes["a"]
+        for name in "defg"[: 4 * (len(survivors) - 1)]:  # The lost nodes need a quorum without the survivors.
+            await servers.add_spare(name).start()
+            await servers.unseal(name)
+            servers.nodes[name].token = a.token
+        await eventually(lambda: len(a.raft_status.configuration.voters) == len(servers.nodes), 60)
+        await asyncio.sleep(2)
+        members = [Server(name, address_of(a, name)) for name in survivors]
+        lost = await lose_nodes_that_outgrew(servers, survivors)
+        for name in survivors:
+            await asyncio.to_thread(force, servers.nodes[name].home / "data", members)
+            await servers.start(name)
+        await servers.nodes[await servers.leader()].write("sys/mounts/new", type="kv")
+        for name in survivors:
+            await servers.nodes[name].stop()
+
+        await start_under_unknown_leader(servers, lost)
+        for name in survivors:
+            await servers.nodes[name].start()
+            await asyncio.sleep(10)  # sealed, and then without a quorum
+            await servers.unseal(name)
+            await asyncio.sleep(10)
+        await a.write("new/secret", value="1")
+        assert not any(servers.nodes[name].raft_status.removed for name in survivors)
+
+
+@pytest.mark.slow
+async def test_a_regrown_cluster_restarts_while_the_lost_nodes_run(tmp_path):
+    async with three_servers(tmp_path) as servers:
+        a, b, _ = servers.nodes.values()
+        member = Server("a", address_of(a, "a"))
+        await servers.add_spare("d").start()
+        await servers.unseal("d")
+        servers.nodes["d"].token = a.token
+        await eventually(lambda: len(a.raft_status.configuration.voters) == 4, 60)
+        lost = await lose_nodes_that_outgrew(servers, "a")
+        await asyncio.to_thread(force, a.home / "data", [member])
+        await servers.start("a")
+        await servers.leader()
+        await a.write("sys/mounts/new", type="kv")
+        b.home = tmp_path / "new-b"  # The lost nodes dial this address, and find another disk there.
+        await servers.start("b")
+        await eventually(lambda: len(b.raft_status.configuration.voters) == 2, 60)
+        await asyncio.sleep(2)
+        for node in (b, a):
+            await node.stop()
+
+        await start_under_unknown_leader(servers, [name for name in lost if name != "b"])
+        for name in "ba":
+            await servers.start(name)
+            await asyncio.sleep(10)
+        assert (a.raft_status.removed, b.raft_status.removed) == (False, False)
+        await b.write("new/secret", value="1")
+        await a.write("sys/storage/raft/remove-peer", server_id="b")
+        await eventually(lambda: b.raft_status.removed, 60)  # It still believes a member.
 
 
 async def test_a_second_recovery_takes_back_the_nodes_that_the_first_has_omitted(tmp_path):

@@ -12,6 +12,7 @@ from ....framework.host.files import write_private
 from ....framework.host.paths import list_directory
 from ....framework.records import record_class
 from ....storage.raft import quarantine
+from ....storage.raft.disk_id import IDENTITY_FILE_NAMES
 from ....storage.raft.interface import Configuration, Server
 from ....storage.raft.log.log_end import LOG_END_FILE_NAME
 from ....storage.raft.log.retention import Base
@@ -39,7 +40,7 @@ from .membership import ConfiguredNode
 from .outcome import Outcome, RepairResult, format_sections
 
 _COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME = "readable", "rebuilt"
-_CLUSTER_FILE_PATTERNS = (LOG_END_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER)
+_CLUSTER_FILE_PATTERNS = (LOG_END_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER, *IDENTITY_FILE_NAMES)
 """Files that belong to the old log or to the old membership."""
 
 

@@ -491,5 +491,6 @@ class Raft:
         # A node that has just been added may not have applied that change yet, and the sender may not know it either.
         # Such a node has no configuration at all, or is in contact with the leader.
         applied, index = self._state_machine.configuration, notice.configuration_index
-        if applied.servers and index >= applied.index and self.election.leader_id in (None, sender):
+        is_current = applied.servers and index >= applied.index and self.election.leader_id in (None, sender)
+        if is_current and applied.accepts_removal_by(sender):
             raise RemovedFromCluster(index)

@@ -15,9 +15,9 @@ from .codec import encode
 from .connection import PeerConnection
 from .messages import Greeting, Rejection
 
-COPY, DROPPED = "copy", "dropped"
-"""The reasons in a ``Rejection``."""
-_WAIT_SECONDS = 1.0  # for the probe, if no other process is connected as the member
+COPY, DROPPED, HAS_COPY = "copy", "dropped", "has_copy"
+"""The reasons in a ``Rejection``. The last one informs the original, to which its copy never connects."""
+_WAIT_SECONDS = 1.0  # for a sign of life from the member
 _REPORT_SECONDS = 15.0  # a rejected node dials again well within this time
 
 Probe = Callable[[Server], Awaitable[Greeting | None]]
@@ -28,6 +28,7 @@ class GuardedTransport(Protocol):
     """Implemented by ``TlsTransport``."""
 
     dropped_disks: Collection[DiskIdentity]
+    open_connections: dict[PeerConnection, None]
 
     def name_of(self, connection: PeerConnection) -> str: ...
     def member(self, peer: str) -> Server | None: ...
@@ -65,6 +66,9 @@ class Gatekeeper:
         def rivals() -> list[PeerConnection]:
             return [other for other in self._transport.connections_to(member.id) if other.greeting != greeting]
 
+        def has_live_rival() -> bool:
+            return any(other.received_at > connection.opened_at for other in rivals())
+
         probing = asyncio.ensure_future(probe(member))
         try:
             await asyncio.wait([probing], timeout=_WAIT_SECONDS)
@@ -73,18 +77,21 @@ class Gatekeeper:
             responder = await probing
         finally:
             probing.cancel()
-        if responder == greeting or (responder is None and not rivals()):
+        if responder is None and rivals():  # the probe can fail faster than a live process sends its next message
+            await asyncio.sleep(connection.opened_at + _WAIT_SECONDS - _now())
+        # Silent connections are left from before a power cut, and the kernel would take ten seconds to close them.
+        if responder == greeting or (responder is None and not has_live_rival()):
             self._accept(connection, greeting)
-        elif responder is not None or any(other.received_at > connection.opened_at for other in rivals()):
-            # Another process was alive after this one had connected, so this is not a restart.
-            if self._accepted.get(member.id) == greeting:
-                del self._accepted[member.id]
-                if established := self._transport.connections_to(member.id):
-                    established[0].reject(Rejection(COPY))
-            self._copies[member.id] = connection.host, _now()
-            connection.reject(Rejection(COPY))
-        else:  # The other connections may be left from before a move. If so, they time out.
-            connection.reject(None)
+            return
+        # Another process was alive after this one had connected, so this is not a restart.
+        if self._accepted.get(member.id) == greeting:
+            del self._accepted[member.id]
+            if established := self._transport.connections_to(member.id):
+                established[0].reject(Rejection(COPY))
+        self._copies[member.id] = connection.host, _now()
+        connection.reject(Rejection(COPY))
+        for original in rivals()[:1]:
+            original.send(encode(Rejection(HAS_COPY)))
 
     def _accept(self, connection: PeerConnection, greeting: Greeting) -> None:
         if not connection.is_open or connection.accepted.done():
@@ -99,7 +106,7 @@ class Gatekeeper:
             connection.send(encode(Rejection(DROPPED)))
 
     def on_rejected_by(self, peer: str, rejection: Rejection) -> None:
-        if rejection.reason in (COPY, DROPPED):
+        if rejection.reason in (COPY, DROPPED, HAS_COPY):
             self._rejections[rejection.reason] = peer, _now()
 
     def copies(self) -> dict[str, str]:
@@ -111,7 +118,9 @@ class Gatekeeper:
         if reason not in self._rejections:
             return ""
         peer, at = self._rejections[reason]
-        is_current = _now() < at + _REPORT_SECONDS or (reason == DROPPED and self._transport.connections_to(peer))
+        # A recovered node has a new disk ID, so its connections are not registered under its node ID.
+        is_connected = any(connection.identity[0] == peer for connection in self._transport.open_connections)
+        is_current = _now() < at + _REPORT_SECONDS or (reason == DROPPED and is_connected)
         return peer if is_current else ""
 
 

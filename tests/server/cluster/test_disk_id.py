@@ -6,7 +6,7 @@ import asyncio
 import shutil
 
 import pytest
-from caveau.server.cluster.disk_id import DISK_ID_FILE_NAME
+from caveau.storage.raft.disk_id import DISK_ID_FILE_NAME
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.repair import force
 from caveau.tests.support.waiting import eventually

@@ -17,6 +17,9 @@ from ...framework.host.files import sync_path, write_private
 _log = logging.getLogger(__name__)
 
 DISK_ID_FILE_NAME = "disk-id"
+PEER_CREDENTIALS_FILE_NAME = "peer.json"
+IDENTITY_FILE_NAMES = (PEER_CREDENTIALS_FILE_NAME, DISK_ID_FILE_NAME)
+"""The files that state the ID. Without them and a recorded ID, the node creates a new one when it starts."""
 _ID_BYTES = 8
 
 
@@ -31,15 +34,23 @@ def save_disk_id(directory: Path, disk_id: str) -> None:
     sync_path(directory)
 
 
-def load_disk_id(directory: Path, recorded: str) -> str:
-    """Return the directory's ID. ``recorded`` is the one in its own Raft configuration, and replaces a damaged file.
-
-    A cluster's first node and a member from release 0.7.0 have neither, and get a new ID if it can be stored.
-    """
+def read_disk_id(directory: Path) -> str:
+    """Return the stored ID, or "" if the file is missing or damaged."""
     with suppress(OSError):
         content = (directory / DISK_ID_FILE_NAME).read_bytes()
         if content == _with_checksum(stored := content[: 2 * _ID_BYTES]):
             return stored.decode()
+    return ""
+
+
+def load_disk_id(directory: Path, recorded: str) -> str:
+    """Return the directory's ID. ``recorded`` is the one in its own Raft configuration, and replaces a damaged file.
+
+    A cluster's first node, the survivor of a recovery and a member from release 0.7.0 have neither, and get a new ID if
+    it can be stored.
+    """
+    if stored := read_disk_id(directory):
+        return stored
     disk_id = recorded or secrets.token_hex(_ID_BYTES)
     try:
         save_disk_id(directory, disk_id)
