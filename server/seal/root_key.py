@@ -158,6 +158,8 @@ class RootKey:
             for seal in (self.seal, self._disabled_seals)
             if isinstance(seal, SealGroup) and seal.may_unwrap(type_, wrapped)
         ]
+        if not candidates and type_ == MULTISEAL_TYPE and not (self.uses_shamir or self._disabled_seals):
+            return [self.seal]  # one of the seals may have been renamed
         if not candidates:
             raise InvalidRequest(
                 f"the store was initialized with seal {type_!r}, but the configuration specifies "

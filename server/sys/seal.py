@@ -112,9 +112,9 @@ class SealRoutes(RouteGroup):
         status |= status_fields(self.seal_core.problems)
         return Response(data=status, bare=True)
 
-    @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True)
+    @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True, node="this")
     async def seal_backend_status(self, req: CoreRequest, p: NoParams) -> Response:
-        """Show whether the seals can currently unseal the server, and whether each has unwrapped the stored keys."""
+        """Show whether this node's seals can currently unseal it, and whether each has unwrapped the stored keys."""
         root_key = self.seal_core.root_key
         return Response(data={**root_key.health(), "fully_wrapped": await root_key.is_fully_wrapped()}, bare=True)
 

@@ -7,6 +7,7 @@ import logging
 from base64 import b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
+from itertools import product
 from typing import Final, TypeVar
 
 import orjson
@@ -100,11 +101,22 @@ class SealGroup:
             except StoreError as error:
                 failures[name] = error
         if not failures:
-            raise WrongSealKey(
-                f"the value was wrapped by {_format_names(parts)}, but the configuration has "
-                f"{_format_names(self._seals)}"
-            )
+            return await self._unwrap_renamed(parts)
         raise _combine_errors(failures)
+
+    async def _unwrap_renamed(self, parts: Mapping[str, bytes]) -> bytes:
+        """Try each seal on each part, because none has its name. The last seal of a server no longer needs a name."""
+        message = (
+            f"the value was wrapped by {_format_names(parts)}, but the configuration has {_format_names(self._seals)}"
+        )
+        error: StoreError = WrongSealKey(message)
+        for name, part in product(self._seals, parts.values()):
+            try:
+                with suppress(WrongSealKey):
+                    return await self._unwrap_with(name, part)
+            except StoreError as failure:  # an unreachable seal is worth a retry
+                error = StoreError(f"{message}: {failure}")
+        raise error
 
     async def _unwrap_with(self, name: str, wrapped: bytes) -> bytes:
         """Unwrap with one seal, or else with its variant, which then takes its place."""

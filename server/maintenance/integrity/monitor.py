@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 from ....framework.concurrency import tasks
 from ....framework.errors import CaveauError, DamagedFile, StoreError
 from ....framework.metrics import Metrics, Value, value
+from ....framework.problems import Problem
 from ....storage.data_file import HasDataFile
 from ....storage.digest import DigestMismatch
 from ....storage.health import Finding
@@ -60,6 +61,7 @@ class StorageMonitor:
         self._scrubbing: asyncio.Task[None] | None = None
         self.health.subscribe(self._on_change)
         self._problems = self.health.problems
+        self._problems.subscribe(self._on_problem)
         self._problems.derive("storage_stopped", self._stop_reason)
         metrics.gauges("storage health", self._gauges)
 
@@ -199,6 +201,12 @@ class StorageMonitor:
 
     def _gauges(self) -> Iterator[Value]:
         yield value("storage.last_verified", 0.0 if self.last_error else self.last_end)
+
+    def _on_problem(self, problem: Problem, is_present: bool) -> None:
+        """Verify again when a seal works again, because the owner may have accepted the key that is in its file."""
+        is_reported = f"seal {problem.subject}" in self._problems.of_kind("start_files")
+        if problem.kind == "seal" and not is_present and is_reported and not self._seal.sealed:
+            self.verify(throttled=True)
 
     def _on_change(self, finding: Finding, present: bool) -> None:
         """Log a new or cleared finding, and publish an event for it."""

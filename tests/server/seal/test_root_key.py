@@ -13,6 +13,7 @@ from caveau.server.seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, S
 from caveau.server.seal.shares import ShareConfig
 from caveau.server.seal.unseal import PendingJoin
 from caveau.storage.inmem import InmemStore
+from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.storage.seals.static import StaticSeal
@@ -376,3 +377,14 @@ async def test_a_seal_that_loses_its_previous_key_while_a_rewrap_waits_is_a_prob
     await node.core.root_key.replace()
     await node.core.maintain()
     assert (node.core.problems.current(), await node.core.root_key.is_fully_wrapped()) == ([], True)
+
+
+async def test_the_last_seal_may_lose_its_name():
+    before, secret = await unsealed_node(SealGroup({"old": Kms("a"), "new": Kms("b")}))
+    with pytest.raises(WrongSealKey, match="wrapped by 'old' and 'new', but the configuration has 'static'"):
+        await Node(before.store, Kms("c")).core.root_key.read()
+    node = Node(before.store, Kms("b"))
+    assert await node.core.auto_unseal()
+    await node.core.maintain()
+    assert await node.core.root_key.is_fully_wrapped()
+    await Node(node.store, Kms("b")).core.authorize(secret, "denied")

@@ -7,9 +7,13 @@ import os
 
 import pytest
 from caveau.server.config import load
+from caveau.server.core import Core
 from caveau.server.maintenance.integrity.start_files import check_start_files
 from caveau.server.process.parts import make_seal
+from caveau.server.seal.init import initialize
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.server.harness import Server
+from caveau.tests.support.waiting import eventually
 
 CONFIG = """
 storage "inmem" {{}}
@@ -80,3 +84,33 @@ def test_a_pipe_is_not_read_again(config, stored_root, tmp_path, name):
     (tmp_path / name).unlink()
     os.mkfifo(tmp_path / name)
     assert check(config, stored_root) == {}
+
+
+@pytest.mark.heavy
+async def test_the_problem_ends_when_the_new_key_of_a_seal_is_accepted(tmp_path):
+    def block(name, priority):
+        key = f'current_key_id = "1"\ncurrent_key = "file://{tmp_path}/{name}.key"'
+        return f'seal "static" {{\nname = "{name}"\npriority = {priority}\n{key}\n}}\n'
+
+    def configure(second_key):
+        (tmp_path / "a.key").write_text("7" * 64)
+        (tmp_path / "b.key").write_text(second_key)
+        (tmp_path / "server.hcl").write_text('storage "inmem" {}\n' + block("a", 1) + block("b", 2))
+        config = load([str(tmp_path / "server.hcl")])
+        return config, make_seal(config)
+
+    server = Server()
+    config, seal = await asyncio.to_thread(configure, "8" * 64)
+    server.core = Core(config, server.store, seal, clock=server.clock)
+    server.root = (await initialize(server.core.seal, recovery_shares=1, recovery_threshold=1))["root_token"]
+    await server.seal()
+    config, seal = await asyncio.to_thread(configure, "9" * 64)
+    server.core = core = Core(config, server.store, seal, clock=server.clock)
+    await core.seal.auto_unseal()
+    await core.seal.maintain()
+    await core.storage_monitor.verify()
+    assert {problem.kind for problem in core.problems.current()} == {"seal", "start_files"}
+    await server.call("update", "sys/rotate/root")
+    await core.seal.maintain()
+    await eventually(lambda: not core.problems.current())
+    await server.seal()
