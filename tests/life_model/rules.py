@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from copy import deepcopy
+from math import inf
 
 import orjson
 from caveau.framework.errors import CaveauError
@@ -30,7 +31,7 @@ async def pass_time(world, seconds):
     for file in {*after} - {*before}:
         world.snapshots[file] = world.delayed.pop(file, None) or deepcopy(world.data)
         world.recorded.append(file)
-        if is_regular(file):
+        if is_regular(file) and not world.clock_error:
             world.stored_at[file.partition("/")[0]] = world.clock.time()
     for file in {*before} - {*after}:
         name, deleted = file.partition("/")[0], world.snapshots[file]
@@ -54,11 +55,27 @@ async def _note_faults(world):
     faulty = world.hung | (set() if world.is_plugged else {"stick"})
     if world.setup.get("limits_space") and has_alarm(await world.node.problems()):  # nothing is pruned meanwhile
         faulty |= {"nas", "stick"}
-    world.faulty_at |= dict.fromkeys(faulty, world.clock.time())
+    world.faulty_at |= dict.fromkeys(faulty, world.real_time())
 
 
 def _is_recovering(world, name):
-    return world.clock.time() - world.faulty_at.get(name, 0) <= _RECOVERY_SECONDS
+    return world.real_time() - world.faulty_at.get(name, 0) <= _RECOVERY_SECONDS
+
+
+def with_current_snapshot(world, problems):
+    """Return the healthy schedules whose next snapshot is not due within two hours."""
+    recent = {name for name, time in world.stored_at.items() if world.clock.time() - time < DAY_SECONDS - 7200}
+    return (
+        [] if problems else [name for name in recent & world.data.schedules.keys() if not _is_recovering(world, name)]
+    )
+
+
+def schedules_to_keep(before, restored):
+    """Return the running schedules whose earlier settings would delete snapshots that the current ones keep."""
+    names = before.schedules.keys() & restored.schedules.keys() if before.cluster == restored.cluster else ()
+    return [
+        name for name in names if 0 < restored.schedules[name]["retain"] < (before.schedules[name]["retain"] or inf)
+    ]
 
 
 def _kind(name):

@@ -20,6 +20,7 @@ STEPS = {}
 DISTURBING = {"restore", "lose_data", "start_empty", "start_on_old_copy", "delete_schedule"}
 _ONE_SHARE = {"secret_shares": 1, "secret_threshold": 1}
 _FLAG = (False, True)
+_YEARS_SECONDS = 3 * 365 * rules.DAY_SECONDS
 
 
 class ServerLostError(Exception):
@@ -76,6 +77,13 @@ async def schedule(world, name, retain=2, keep_latest=False, names_mount_point=F
     await rules.pass_time(world, 1)
     if is_new:
         await rules.check_foreign_are_reported(world, name)
+
+
+@step(retain=(0, 3, 5), days=(1, 2, 3))
+async def raise_retain(world, retain=5, days=2):
+    for name in sorted(world.data.schedules):
+        await schedule(world, name, retain, world.data.schedules[name].get("keep_latest", False))
+    await wait(world, days)
 
 
 @step(name=DESTINATIONS)
@@ -147,6 +155,38 @@ async def archive(world):
 @step()
 async def restart(world):
     await world.restart()
+
+
+@step(times=(1, 2, 3))
+async def run_part_time(world, times=2):
+    """The server is off for three days, and then runs for two hours. The time is in doubt for the first of them."""
+    for _ in range(times):
+        await world.node.shut_down()
+        world.clock.advance(3 * rules.DAY_SECONDS)
+        await world.restart()
+        for seconds in (1, 3600, 3600):
+            await rules.pass_time(world, seconds)
+
+
+@step(times=(1, 2, 3))
+async def boot_with_wrong_clock(world, times=2):
+    """A machine without a real-time clock starts years ago, and learns the time a minute later."""
+    await respond(world)
+    await rules.pass_time(world, rules.SOON_SECONDS)
+    unaffected = rules.with_current_snapshot(world, await world.node.problems())
+    before = {*world.files()}
+    for _ in range(times):
+        await world.node.shut_down()
+        world.step_clock(-_YEARS_SECONDS)
+        await world.restart()
+        await rules.pass_time(world, 60)
+        world.step_clock(_YEARS_SECONDS)
+        await rules.pass_time(world, 60)
+    await rules.pass_time(world, 3600)  # until the time is trusted
+    for name in unaffected:
+        lost = [file for file in before - {*world.files()} if file.startswith(name) and rules.is_regular(file)]
+        added = [file for file in world.files(name) if file not in before and rules.is_regular(file)]
+        world.require(not (lost and added), "a boot with a wrong clock has displaced a daily snapshot", lost)
 
 
 @step()
@@ -248,6 +288,10 @@ async def restore(world, position=0):
         response = await _upload(world, file, "snapshot-force")
     if before.cluster != restored.cluster:
         world.recorded = []
+    restored = deepcopy(restored)
+    for name in rules.schedules_to_keep(before, restored):
+        world.require(f"schedule {name}" in str(response.warnings), "a restore has kept a schedule in silence", name)
+        restored.schedules[name] = before.schedules[name]
     await world.serve(restored)
     _give_up_newer_secrets(world)
     await rules.check_restore_report(world, before, restored, response.warnings)

@@ -53,6 +53,15 @@ LIVES = {
     "a restore on a disk with little space": [
         {"storage": "file", "seal": "static", "limits_space": True}, schedule("nas", 2), DAY, "restore", "restore", DAY,
     ],
+    "a server is mostly off": [
+        {"storage": "file", "seal": "static"}, schedule("nas"), schedule("s3", 2), "run_part_time",
+    ],
+    "a machine boots with a wrong clock": [
+        {"storage": "raft", "seal": "static"}, schedule("nas", 3), DAY, DAY, "write", "boot_with_wrong_clock", DAY,
+    ],
+    "a snapshot from before a higher retain is restored": [
+        {"storage": "file", "seal": "static"}, schedule("nas"), "raise_retain", "restore", DAY,
+    ],
     "an upgrade": [
         {"storage": "raft", "seal": "shamir", "may_read_s3": False,
          "before_upgrade": [{"do": "write"}, schedule("s3"), schedule("nas"), {"do": "rekey"}]},

@@ -43,7 +43,7 @@ class Data:
 class World:
     def __init__(self, directory, setup, bucket, transit_address):
         self.directory, self.setup, self.bucket, self._transit_address = directory, setup, bucket, transit_address
-        self.clock = FakeClock()
+        self.clock, self.clock_error = FakeClock(), 0
         self.node = Node(directory, setup["storage"], self.clock)
         self.data, self.copy = Data(), None  # ``copy`` is the content of the copied data directory
         self.snapshots = {}  # the Data of each file, by "DESTINATION/NAME"
@@ -118,6 +118,14 @@ class World:
         await self.node.shut_down()
         await self.node.boot(self.seal_block(self.data.seal_key, previous_key))
         await self.serve(data or self.data)
+
+    def step_clock(self, seconds):
+        """Set the server's clock, although no time has passed."""
+        self.clock.step(seconds)
+        self.clock_error += seconds
+
+    def real_time(self):
+        return self.clock.time() - self.clock_error
 
     async def lose_card(self):
         await self.node.shut_down()

@@ -95,6 +95,24 @@ async def undone_by(archive: Archive, seal: SealCore) -> dict[str, str]:
     return undone
 
 
+async def schedules_to_keep(archive: Archive, seal: SealCore) -> list[Schedule]:
+    """Return the running schedules that a restore keeps, because the snapshot's versions would delete their files."""
+    if not is_of_same_cluster(archive, seal):  # its schedules have no record of these files
+        return []
+    state, kept = await asyncio.to_thread(State, archive.state, is_verified=True), []
+    try:
+        barrier = seal.barrier if _has_keys_of(archive, seal) else await _own_barrier(state, seal)
+        running, saved = DecryptedView(seal.physical, seal.barrier), DecryptedView(state, barrier)
+        with suppress(StoreError):  # ``undone_by`` reports it
+            for name in await running.list(CONFIG_PREFIX):
+                current, restored = await running.get(CONFIG_PREFIX + name), await saved.get(CONFIG_PREFIX + name)
+                if current and restored and Schedule.load(restored).deletes_sooner_than(Schedule.load(current)):
+                    kept.append(Schedule.load(current))
+    finally:
+        await state.close()
+    return kept
+
+
 async def encrypt_for(archive: Archive, seal: SealCore, plaintexts: Mapping[str, bytes]) -> dict[str, bytes]:
     """Return entries that a verified snapshot's keyring decrypts, or none if the server has none of its keys."""
     state = await asyncio.to_thread(State, archive.state, is_verified=True)

@@ -8,7 +8,7 @@ ledgers back.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any, Self
 
@@ -20,6 +20,8 @@ from ....framework.stored_record import StoredRecord, from_stored, later_field, 
 from ....framework.toolkit.intact_reads import get_intact, is_stored
 from .records import CARRYOVER_KEY, STATUS_PREFIX, UNKNOWN_KEYS, Status, ledger_key
 from .target import time_in_name
+
+_MAX_SUPERSEDED = 1000
 
 
 @record_class(frozen=True, slots=True)
@@ -42,6 +44,10 @@ class FileLedger(StoredRecord):
     """Where the disk of the last snapshot was mounted, unless it also holds the data."""
     restored_at: float = later_field(0.0, ignorable=True)
     """The last files from before this time have the writes that a restore has undone."""
+    pruned_until: float = later_field(0.0, ignorable=True)
+    """The time of the newest regular snapshot that the schedule has deleted."""
+    superseded: tuple[str, ...] = later_field((), ignorable=True)
+    """Unrecorded files that are known to be older than the data, whatever the clock says. They are not reported."""
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -61,11 +67,16 @@ class FileLedger(StoredRecord):
         """This cluster's files in the destination that are not in ``files``."""
         return self.newer
 
+    def superseding(self, files: Iterable[str]) -> FileLedger:
+        return replace(self, superseded=tuple(dict.fromkeys((*self.superseded, *files)))[-_MAX_SUPERSEDED:])
+
     def voided(self, now: float) -> FileLedger:
         """Return what remains of a restored snapshot's ledger. Its last name tells the time of the snapshot."""
         times = [time for time in map(time_in_name, self.files) if time <= now]
         unrecorded, dismissed_at = (*self.unrecorded, *self.files), max([self.dismissed_at, *times])
-        return FileLedger(self.destination, newer=unrecorded, dismissed_at=dismissed_at, mount_point=self.mount_point)
+        ledger = FileLedger(self.destination, newer=unrecorded, dismissed_at=dismissed_at, mount_point=self.mount_point)
+        # If this machine's clock is behind, the snapshot's own files seem to be from the future.
+        return ledger.superseding(name for name in (*self.superseded, *self.files) if time_in_name(name) > dismissed_at)
 
     def after_restore(self, snapshot_time: float, now: float) -> FileLedger:
         """Return the running server's ledger as a restore writes it back."""

@@ -77,6 +77,13 @@ class Schedule(StoredRecord):
     def has_same_place(self, other: Schedule) -> bool:
         return not {*self.differences(other)} & {*_PLACE_OPTIONS}
 
+    def deletes_sooner_than(self, other: Schedule) -> bool:
+        """Return whether this schedule could delete a file that ``other`` has stored and would keep."""
+        if not (self.retain and self.has_same_place(other) and self.file_prefix == other.file_prefix):
+            return False
+        keeps_less = self.retain < other.retain or self.retain * self.interval < other.retain * other.interval
+        return keeps_less or not other.retain
+
     def conflicts_with(self, other: Schedule) -> bool:
         """Return whether the files of two schedules have the same names, and one of them deletes files."""
         if self.file_prefix != other.file_prefix or not (self.retain or other.retain):

@@ -15,7 +15,15 @@ from ....storage.repair.location import Location
 from ....storage.store import Store
 from .ledger import FileLedger
 from .records import Schedule, ledger_key
-from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target, file_name_pattern, time_in_name
+from .target import (
+    INCOMPLETE_SUFFIX,
+    LATEST_SUFFIX,
+    LocalDirectory,
+    Target,
+    file_name_pattern,
+    is_regular,
+    time_in_name,
+)
 
 _log = logging.getLogger("caveau.server.snapshots.retention")
 
@@ -77,6 +85,7 @@ class Retention:
         """Return what the owner has yet to learn about the files that a schedule leaves alone."""
         ledger = self.of(name)
         newer = {file for file in ledger.unrecorded if time_in_name(file) > ledger.dismissed_at}
+        newer -= {*ledger.superseded}
         if newer:  # a schedule that has shared this destination may have been deleted, or moved elsewhere
             newer = newer.difference(*(other.files for other in self.ledgers.values()))
         groups: dict[str, Collection[str]] = {
@@ -160,12 +169,15 @@ class Retention:
         is_ours = not is_shared and await destination.cluster_id(self._clock, file) in (None, "", cluster_id)
         if not is_ours or await destination.delete(self._clock, file):
             self.forget(schedule, file)
+            if is_ours and is_regular(file) and (time := time_in_name(file)) <= self._clock.time():
+                ledger = self.of(schedule.name)
+                self.update(schedule.name, replace(ledger, pruned_until=max(ledger.pruned_until, time)))
 
     def _files_of(self, names: Iterable[str], destination: str) -> set[str]:
         ledgers = map(self.of, names)
         return {file for ledger in ledgers if ledger.destination == destination for file in ledger.files}
 
-    async def _list(self, schedule: Schedule, destination: Target) -> set[str]:
+    async def list_files(self, schedule: Schedule, destination: Target) -> set[str]:
         listing = await destination.names(self._clock, f"{schedule.file_prefix}-")
         return {*filter(file_name_pattern(schedule.file_prefix).fullmatch, listing)}
 
@@ -174,7 +186,7 @@ class Retention:
 
         ``created`` is when this cluster was initialized. Raises StoreError.
         """
-        listed, ledger = await self._list(schedule, destination), self.of(schedule.name)
+        listed, ledger = await self.list_files(schedule, destination), self.of(schedule.name)
         others = self.ledgers.keys() - self.deleted - {schedule.name}
         unknown = listed - {*ledger.files} - self._files_of(others, ledger.destination)
         ours = unknown & {*ledger.unrecorded}
@@ -189,8 +201,10 @@ class Retention:
         ledger = self.of(schedule.name)  # the owner may have dismissed a problem meanwhile
         taken_over = {name for name in ours if 0 < time_in_name(name) <= ledger.unrecorded_until}
         foreign = unknown - ours
+        # A file that has appeared only after a later one was pruned has been copied back from an archive.
+        appeared = ours - taken_over - {*ledger.unrecorded}
         ledger = replace(
-            ledger,
+            ledger.superseding(name for name in sorted(appeared) if time_in_name(name) <= ledger.pruned_until),
             files=(*sorted(taken_over), *ledger.files),
             unrecorded_until=0.0,
             newer=tuple(sorted(ours - taken_over)),
@@ -233,7 +247,7 @@ class Retention:
         """Return the files that count toward ``local_max_space`` with ``new``: those that ``retain`` will keep."""
         listed, ledger = set[str](), self.of(schedule.name)
         with suppress(StoreError):  # store the snapshot anyway; pruning reports the error
-            listed = await self._list(schedule, directory)
+            listed = await self.list_files(schedule, directory)
         # The limit must also hold for a schedule that keeps more files than its ledger has room for.
         is_full = not schedule.retain and len(ledger.files) >= _MAX_UNSEEN_NAMES
         counts_until = time_in_name(ledger.files[0]) if is_full else ledger.unrecorded_until

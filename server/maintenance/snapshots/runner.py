@@ -31,13 +31,14 @@ from .changes import MIN_PAUSE_SECONDS, Changes, pause_after
 from .disk_calls import call_on_disk
 from .records import STATUS_PREFIX, UNKNOWN_KEYS, Schedule, Status
 from .retention import Retention
-from .target import LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted, time_in_name
+from .target import LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted, is_regular, time_in_name
 from .writer import SnapshotWriter
 
 _log = logging.getLogger("caveau.server.snapshots.schedule")
 
 ROLLBACK_PROBLEMS = ("storage_lost_writes", "storage_outdated")
 MAX_RUN_SECONDS = 7200.0  # an upload alone may take an hour
+_IS_STORED = "the snapshot is stored, but "
 _MAX_RECORDED_FAILURES = 10
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
@@ -79,11 +80,13 @@ class Runner:
         self._paused_until = -inf  # for latest snapshots, on the monotonic clock
         self._mount_deadline = -inf  # on the monotonic clock
         self._needs_examination = False
+        self._needs_pruning = False  # after a start, and when a pause ends
+        self._has_skipped_pruning = False  # after a snapshot, because of a pause
 
     def note_unseal(self) -> None:
         now = self._clock.monotonic()
         self._paused_until, self._mount_deadline = now + MIN_PAUSE_SECONDS, now + _MOUNT_GRACE_SECONDS
-        self._needs_examination = True
+        self._needs_examination = self._needs_pruning = True
 
     def change(self, schedule: Schedule, status: Status) -> None:
         self._needs_examination &= schedule == self.schedule
@@ -119,6 +122,7 @@ class Runner:
             return
         if self._needs_examination and not self._is_pruning_paused:
             await self._examine(schedule)
+        await self._ignore_clock_jump(schedule)
         needs_new_keys = await self._needs_new_keys()
         if self.schedule is not schedule:
             return
@@ -129,11 +133,40 @@ class Runner:
         elif needs_new_keys or self._needs_latest():
             status = await self._take_latest(schedule)
         else:
-            return
-        if self.schedule is schedule:  # otherwise, it has been changed and is due again
+            status = self.status
+        await self._set_status(schedule, status)
+        if self._needs_pruning and self.schedule is schedule and await self._can_prune_without_snapshot(schedule):
+            await self._set_status(schedule, await self._prune_without_snapshot(schedule))
+
+    async def _set_status(self, schedule: Schedule, status: Status) -> None:
+        if self.schedule is schedule and status is not self.status:  # a schedule that has been changed is due again
             self.status = status
             self._services.on_status(schedule, status)
             await self._retention.save(self._services.store, {STATUS_PREFIX + schedule.name: status.dump()})
+
+    async def _ignore_clock_jump(self, schedule: Schedule) -> None:
+        """Continue from the regular snapshot of the current interval, if only a jump of the clock has made one due.
+
+        Otherwise, each boot with a wrong clock would add a snapshot, which displaces that of an earlier day.
+        """
+        status, now = self.status, self._clock.time()
+        is_on_schedule = status.due == status.started + schedule.interval and not (status.errors or status.incomplete)
+        if not (schedule.retain and is_on_schedule and status.is_due(now)):
+            return
+        current = {
+            name
+            for name in self._retention.of(schedule.name).files
+            if 0 <= now - time_in_name(name) < schedule.interval and is_regular(name)
+        }
+        with contextlib.suppress(CaveauError):  # the snapshot reports what is wrong with the destination
+            destination = schedule.target()
+            # A name is recorded before its file is stored, so the ledger alone does not prove that there is one.
+            listed = await self._retention.list_files(schedule, destination) if current else set()
+            name = max(current & listed, default="")
+            if name and await _is_intact(destination, name) and self.status is status:
+                time, url = time_in_name(name), destination.url(name)
+                status = replace(status, started=time, ended=time, good=time, due=time + schedule.interval, url=url)
+                await self._set_status(schedule, replace(status, keys=UNKNOWN_KEYS))
 
     async def _is_disk_missing(self, schedule: Schedule) -> bool:
         mount_point = schedule.options.get("local_mount_point") or self._retention.mount_point(schedule.name)
@@ -161,6 +194,9 @@ class Runner:
             await self._retention.note_mount_point(schedule, destination)
             last = status.latest or status.url.rpartition("/")[2]
             is_gone = schedule.retain and last not in await self._survey(schedule, destination)
+            if schedule.retain and not is_gone and not await _is_intact(destination, last):
+                _log.error("the snapshot %s is damaged, so its disk may be failing", destination.url(last))
+                is_gone = True
             if is_gone and self.status is status and not status.is_due(self._clock.time()):
                 self.status = replace(status, keys=UNKNOWN_KEYS)
 
@@ -209,7 +245,9 @@ class Runner:
             keys = await read_keys(self._seal) or UNKNOWN_KEYS
             await self._store_snapshot(schedule, destination, name, started)
             replaced, status = status.latest, replace(status, latest=name, keys=keys)
-            if replaced not in ("", name) and not self._health.has("lost_writes"):
+            # The owner restores the file with the newest name, which this one does not have if the clock is behind.
+            is_misdated = self._clock.is_in_doubt and name < replaced
+            if replaced not in ("", name) and not (is_misdated or self._health.has("lost_writes")):
                 await self._retention.delete(schedule, destination, replaced, self._cluster_id)
         except Exception as error:
             _log.error("the latest snapshot of %r could not be replaced: %s", schedule.name, error,
@@ -224,20 +262,21 @@ class Runner:
         """Take a snapshot and return the schedule's new status, which records any failure."""
         clock, previous = self._clock, self.status
         started, timer_start = clock.time(), perf_counter()
-        name = file_name(schedule.file_prefix, started)
+        name, room_error = file_name(schedule.file_prefix, started), ""
         try:
             from .local_directories import remember_directory  # a failed import must not stop the scheduler
 
             destination, keys = schedule.target(), await read_keys(self._seal) or UNKNOWN_KEYS
             if previous.errors or previous.latest_errors:
-                await self._make_room(schedule, destination)
+                with contextlib.suppress(StoreError):  # the snapshot reports what is wrong with the destination
+                    room_error = await self._make_room(schedule, destination)
             name, incomplete = await self._store_snapshot(schedule, destination, name, started)
         except Exception as error:
             _log.error("the snapshot %r failed: %s", schedule.name, error, exc_info=not isinstance(error, CaveauError))
             due = started + min(schedule.interval, _BACKOFF.delay(previous.errors + 1))
-            return replace(
-                previous, due=due, started=started, ended=clock.time(), error=str(error), errors=previous.errors + 1
-            )
+            cause = "; ".join(filter(None, (str(error), room_error.removeprefix(_IS_STORED))))
+            errors = previous.errors + 1
+            return replace(previous, due=due, started=started, ended=clock.time(), error=cause, errors=errors)
         self._services.metrics.observe("snapshot.auto", perf_counter() - timer_start, name=schedule.name)
         if isinstance(destination, LocalDirectory) and (location := location_of(self._seal.physical)):
             await call_on_disk(location.path, remember_directory, location, destination.path)  # one at a time
@@ -284,40 +323,73 @@ class Runner:
             retention.record(schedule, stored)
         return stored, incomplete
 
-    async def _make_room(self, schedule: Schedule, destination: Target) -> None:
-        """Delete the files beyond ``retain`` before a retry. The owner may have lowered it because the disk is full."""
+    async def _can_prune_without_snapshot(self, schedule: Schedule) -> bool:
+        """A failing schedule prunes when it retries. While the keys are unknown, the last snapshot may be gone."""
+        if self.status.failure or self.status.keys == UNKNOWN_KEYS or self._is_pruning_paused:
+            return False
+        return not self._needs_examination and not await self._is_disk_missing(schedule)
+
+    async def _prune_without_snapshot(self, schedule: Schedule) -> Status:
+        """Delete the files beyond ``retain``, and return the status. A server that is mostly off depends on this,
+        because it takes each snapshot just after a start, while the time is still in doubt."""
+        status, has_skipped = self.status, self._has_skipped_pruning
+        self._needs_pruning = self._has_skipped_pruning = False
+        try:
+            error = await self._make_room(schedule, schedule.target())
+        except CaveauError as failure:
+            # Just after a start, the network may be down, and a node that has become active may lack the directory.
+            error = _pruning_error(schedule, failure) if has_skipped else status.error
+        return self.status if error == status.error or self.status is not status else replace(status, error=error)
+
+    async def _make_room(self, schedule: Schedule, destination: Target) -> str:
+        """Delete the files beyond ``retain`` without a new snapshot, and return the error if a deletion fails.
+
+        Raises StoreError if the destination cannot be listed.
+        """
         if not schedule.retain or self._is_pruning_paused or not self._is_known(schedule, destination):
-            return
+            return ""
         if await self._is_disk_missing(schedule):
-            return
-        with contextlib.suppress(StoreError):  # the snapshot reports what is wrong with the destination
-            # A file after the last success may be an upload that has arrived damaged, so it must not replace any.
-            last_success = time_in_name(self.status.url)
-            own = [name for name in await self._survey(schedule, destination) if time_in_name(name) <= last_success]
-            last = max(own, default="")
-            if not (expired := self._retention.expired(schedule, own, last)):
-                return
-            # No new copy has been read back, so the last one must be.
-            if not isinstance(destination, LocalDirectory) or await destination.is_intact(last):
+            return ""
+        # A file after the last success may be an upload that has arrived damaged, so it must not replace any.
+        last_success = time_in_name(self.status.url)
+        own = [name for name in await self._survey(schedule, destination) if time_in_name(name) <= last_success]
+        last = max(own, default="")
+        expired = self._retention.expired(schedule, own, last)
+        if expired and await _is_intact(destination, last):  # no new copy has been read back, so the last one must be
+            try:
                 await self._delete(schedule, destination, expired)
+            except StoreError as error:
+                return _pruning_error(schedule, error)
+        return ""
 
     async def _prune(self, schedule: Schedule, destination: Target, newest: str, replaced_latest: str) -> str:
         """Delete old snapshots. Returns the error if that fails, which does not affect the new snapshot."""
+        self._needs_pruning = self._has_skipped_pruning = self._is_pruning_paused
+        if self._needs_pruning:
+            return ""
         try:
-            if self._is_pruning_paused:
-                return ""
             if replaced_latest:
                 await self._delete(schedule, destination, [replaced_latest])
             if schedule.retain:
                 own = await self._survey(schedule, destination)
                 await self._delete(schedule, destination, self._retention.expired(schedule, own, newest))
         except Exception as error:
-            _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
-                         exc_info=not isinstance(error, CaveauError))  # fmt: skip
-            return f"the snapshot is stored, but old ones could not be deleted: {error}"
+            return _pruning_error(schedule, error)
         return ""
 
     async def _delete(self, schedule: Schedule, destination: Target, names: list[str]) -> None:
         for name in names:
             if self.schedule == schedule:  # the owner may have raised ``retain`` while the destination was hanging
                 await self._retention.delete(schedule, destination, name, self._cluster_id)
+
+
+async def _is_intact(destination: Target, name: str) -> bool:
+    """Read a local snapshot back. A bucket has checksums of its own."""
+    return not isinstance(destination, LocalDirectory) or await destination.is_intact(name)
+
+
+def _pruning_error(schedule: Schedule, error: Exception) -> str:
+    """Log why old snapshots could not be deleted, and return that for the status."""
+    _log.warning("old snapshots of %r could not be deleted: %s", schedule.name, error,
+                 exc_info=not isinstance(error, CaveauError))  # fmt: skip
+    return f"{_IS_STORED}old ones could not be deleted: {error}"

@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
-import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import closing, suppress
 from functools import cached_property, partial
 from hmac import compare_digest
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import orjson
 
@@ -25,12 +23,12 @@ from ....storage.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
 from ....storage.health import MAX_FINDINGS_PER_KIND
 from ....storage.inmem import InmemStore
-from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually, truncate_and_close
+from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually
 from ....storage.repair.location import location_of
 from ....storage.scrub import Scrub
 from ....storage.seals import WrongSealKey
 from ....storage.snapshot_file import DATABASE, incomplete_reason
-from ....storage.snapshots import Archive, Scratch, State, archive_chunks
+from ....storage.snapshots import Archive, Scratch, State
 from ....storage.snapshots.archive import SUMS_KEY
 from ....storage.snapshots.scratch import create_private_file, rejecting_if_full
 from ....storage.snapshots.state import change_entries, open_reader, read_entries
@@ -39,17 +37,25 @@ from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import ENTITY_INDEX_KEY, NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
-from .comparison import LOCKDOWN, DecryptedView, encrypt_for, encrypt_like, is_of_same_cluster, undone_by
+from .comparison import (
+    LOCKDOWN,
+    DecryptedView,
+    encrypt_for,
+    encrypt_like,
+    is_of_same_cluster,
+    schedules_to_keep,
+    undone_by,
+)
 from .local_directories import directory_id
 from .lost_leases import LostLeases
-from .records import void_ledgers
+from .records import CONFIG_PREFIX, Schedule, void_ledgers
 from .restore_report import REPORT_KEY, RestoreReport
+from .state_copy import StateCopy, open_in_thread, run_to_end, stream_archive
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
 _LOCAL_ADDRESSES = "127.0.0.1", "::1", "::ffff:127.0.0.1"  # Istio's sidecar forwards remote clients from 127.0.0.6.
 
-T = TypeVar("T")
 Authorize = Callable[[], Awaitable[None]]
 
 NODE_DATA_PREFIX = "core/raft/"
@@ -65,6 +71,9 @@ _OLD_SHARES_MESSAGE = (
 _LOCKDOWN_MESSAGE = (
     "the snapshot is from before a lockdown, so the leaked keys and tokens would work again; to restore it anyway, "
     "use `caveau operator raft snapshot restore -force` (the snapshot-force API), and then repeat the lockdown"
+)
+_KEPT_MESSAGE = (
+    "The snapshot schedule %s keeps its current settings, because those in the snapshot would delete its files sooner."
 )
 _INCOMPLETE_ADVICE = (
     "restore a complete snapshot, or add -allow-incomplete to `caveau operator raft snapshot restore` "
@@ -141,7 +150,7 @@ class ServerSnapshots:
             return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages(), rows.commit_counter()
 
         try:
-            contents, damaged_pages, commits = await _run_to_end(verify)
+            contents, damaged_pages, commits = await run_to_end(verify)
             for key in contents.damaged[:MAX_FINDINGS_PER_KIND]:
                 with suppress(DamagedFile):
                     await barrier.check_entry(key)
@@ -171,7 +180,7 @@ class ServerSnapshots:
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
             _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))
-        return meta, _stream_archive(rows, contents, meta, seal_sums)
+        return meta, stream_archive(rows, contents, meta, seal_sums)
 
     async def _open_rows(self) -> StoredRows:
         """Open the current state, which the caller must close.
@@ -186,7 +195,7 @@ class ServerSnapshots:
             return await self._copy_state()
         except (StoreError, OSError) as error:
             _log.warning("the snapshot is read directly from the store, which could not be copied: %s", error)
-        return await _open_in_thread(store.stored_rows)
+        return await open_in_thread(store.stored_rows)
 
     async def _copy_state(self) -> StoredRows:
         """Copy the state to a temporary file, and open that."""
@@ -195,7 +204,7 @@ class ServerSnapshots:
             async with self.scratch.directory() as directory:
                 path = directory / "state.sqlite3"
                 index = await self.store.snapshot(str(path))
-                copy = await _open_in_thread(lambda: _StateCopy(path, index))
+                copy = await open_in_thread(lambda: StateCopy(path, index))
         except BaseException:
             if copy is not None:
                 copy.close()
@@ -236,6 +245,9 @@ class ServerSnapshots:
             undone = {} if authorize is None else await undone_by(unpacked, seal)
             if LOCKDOWN in undone and not force:
                 raise InvalidRequest(_LOCKDOWN_MESSAGE)
+            kept = [] if authorize is None else await schedules_to_keep(unpacked, seal)
+            for schedule in kept:
+                undone.pop(f"schedule {schedule.name}", None)
             await asyncio.to_thread(remove_gradually, archive)
             if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
                 await asyncio.to_thread(_check_space_for_restore, unpacked.state)
@@ -244,15 +256,17 @@ class ServerSnapshots:
                 if authorize is None:
                     await self._initialize_from(unpacked)
                 else:
-                    await self._restore(unpacked, authorize, {**self._report.undone, **undone}, lost)
+                    await self._restore(unpacked, authorize, {**self._report.undone, **undone}, lost, kept)
             seal.barrier.health.clear_damage()
             await self._on_restored(unpacked.meta)
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
+            for schedule in kept:
+                _log.warning(_KEPT_MESSAGE, schedule.name)
             if force:
                 _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")
         if seal.sealed:
             await seal.auto_unseal()
-        return [*undone.values(), *lost.warnings()]
+        return [*undone.values(), *(_KEPT_MESSAGE % schedule.name for schedule in kept), *lost.warnings()]
 
     async def _check_complete(self, archive: Archive) -> None:
         """Raise InvalidRequest if a snapshot is marked as incomplete, or has an entry that does not decrypt.
@@ -270,7 +284,7 @@ class ServerSnapshots:
             with closing(StoredRows(open_reader(archive.state))) as rows:
                 return survey(rows, self._seal.barrier.decrypt, UNENCRYPTED_KEYS).damaged
 
-        if damaged := await _run_to_end(find_damage):
+        if damaged := await run_to_end(find_damage):
             raise InvalidRequest(f"the snapshot has damaged entries ({len(damaged)}): {_INCOMPLETE_ADVICE}")
 
     async def _initialize_from(self, archive: Archive) -> None:
@@ -288,7 +302,7 @@ class ServerSnapshots:
                 await switch()
 
     async def _restore(
-        self, archive: Archive, authorize: Authorize, report: Mapping[str, str], lost: LostLeases
+        self, archive: Archive, authorize: Authorize, report: Mapping[str, str], lost: LostLeases, kept: list[Schedule]
     ) -> None:
         """Switch the store to the state of a verified snapshot. See ``restore`` for ``authorize``."""
         # These are part of the new data, because the switch may seal the server, the power may fail right after it,
@@ -296,6 +310,7 @@ class ServerSnapshots:
         plaintexts = {REPORT_KEY: orjson.dumps(report)} if report else {}
         if is_of_same_cluster(archive, self._seal):
             plaintexts |= self._ledger_entries(archive.meta)
+            plaintexts |= {CONFIG_PREFIX + schedule.name: schedule.dump() for schedule in kept}
         entries = await encrypt_for(archive, self._seal, plaintexts | await lost.compare(archive))
         await _prepare_state(archive, entries)
         async with self.store.restoring(str(archive.state)) as switch, self._seal.lock:
@@ -444,61 +459,3 @@ async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
 def _check_space_for_restore(state: Path) -> None:
     with rejecting_if_full(state.parent):
         check_free_space(state, _RESTORE_COPIES * state.stat().st_size)
-
-
-async def _run_to_end(work: Callable[[], T]) -> T:
-    """Run ``work`` in a thread. If this is cancelled, wait for the thread, so that its files can then be closed."""
-    running = asyncio.ensure_future(asyncio.to_thread(work))
-    try:
-        return await asyncio.shield(running)
-    finally:
-        await asyncio.gather(running, return_exceptions=True)
-
-
-async def _open_in_thread(open_rows: Callable[[], StoredRows]) -> StoredRows:
-    """Call ``open_rows`` in a thread, and close its result if this is cancelled."""
-    opened: list[StoredRows] = []
-    try:
-        await _run_to_end(lambda: opened.append(open_rows()))
-    except BaseException:
-        for rows in opened:
-            rows.close()
-        raise
-    return opened[0]
-
-
-class _StateCopy(StoredRows):
-    """An open copy of the state. It is unlinked immediately, so that the file disappears when it is closed."""
-
-    def __init__(self, path: Path, index: int) -> None:
-        self._descriptor = os.open(path, os.O_RDWR | os.O_CLOEXEC)
-        super().__init__(open_reader(path), index=index)
-        path.unlink()
-
-    def close(self) -> None:
-        """Close the file and free its disk space in small steps, which takes seconds per gigabyte."""
-        super().close()
-        truncate_and_close(self._descriptor)
-
-
-async def _stream_archive(
-    copy: StoredRows, contents: Survey, meta: dict[str, Any], seal: Callable[[bytes], bytes]
-) -> AsyncGenerator[bytes, None]:
-    """Yield the snapshot archive in chunks, and close ``copy`` at the end. ``seal`` encrypts the checksums."""
-    chunks = archive_chunks(contents.corrected(copy), contents.size, meta, seal)
-    lock = threading.Lock()  # after a cancellation, a thread may still be reading
-
-    def next_chunk() -> bytes:
-        with lock:
-            return next(chunks, b"")
-
-    def close() -> None:
-        with lock:
-            chunks.close()
-            copy.close()
-
-    try:
-        while chunk := await asyncio.to_thread(next_chunk):
-            yield chunk
-    finally:
-        asyncio.get_running_loop().run_in_executor(None, close)

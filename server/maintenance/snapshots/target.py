@@ -56,6 +56,11 @@ def file_name_pattern(file_prefix: str) -> re.Pattern[str]:
     return re.compile(rf"{re.escape(file_prefix)}-(?P<time>{_TIMESTAMP_PATTERN})(\.incomplete|\.latest)?\.snap")
 
 
+def is_regular(name: str) -> bool:
+    """Return whether a file is a complete snapshot that was taken on schedule or on request."""
+    return not name.endswith((LATEST_SUFFIX, INCOMPLETE_SUFFIX))
+
+
 def time_in_name(name: str) -> float:
     """Return the time in the result of ``file_name``, or 0 if its digits are not a date."""
     try:

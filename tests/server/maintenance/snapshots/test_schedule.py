@@ -528,7 +528,7 @@ async def test_the_server_can_be_sealed_while_a_snapshot_is_being_read(server: S
         finally:
             closed.set()
 
-    monkeypatch.setattr("caveau.server.maintenance.snapshots.server_snapshots.archive_chunks", slow_pieces)
+    monkeypatch.setattr("caveau.server.maintenance.snapshots.state_copy.archive_chunks", slow_pieces)
     await configure(server, **local(tmp_path / "out"))
     assert await asyncio.to_thread(reading.wait, 30)
     try:
