@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ...storage.seals.group import ServerSeal
 
 _PATH = "sys/storage/raft/snapshot"
+_SAVED_KEY = "saved"  # a static seal finds its key without the original ID
 _VAULT_MOUNT_KEY_DEPTH = 2
 """The number of path segments that identify the mount in a key of Vault's storage."""
 UNSEAL_FLAGS = (
@@ -36,7 +37,12 @@ UNSEAL_FLAGS = (
         "Configuration of the server that created the snapshot. Needed if that server uses auto-unseal. May "
         "be repeated.",
     ),
-    Flag("keys-file", "string", 'File with the unseal keys, one per line. Use "-" to read from standard input.'),
+    Flag(
+        "keys-file",
+        "string",
+        'File with the unseal keys, one per line, or with the key of a static seal. Use "-" to read from standard '
+        "input.",
+    ),
 )
 
 T = TypeVar("T")
@@ -271,13 +277,36 @@ async def unseal_snapshot(
         return
     threshold = await snapshot.threshold()
     if not threshold and (required or shares):
-        raise CommandError("The snapshot is from a server with auto-unseal: add -config with its configuration", 1)
+        await _unseal_with_static_key(snapshot, shares)
+        return
     while required and len(shares) < threshold:
         number = f"{len(shares) + 1} of {threshold}"
         question = f"Unseal Key {number} (will be hidden): "
         shares.append(run.prompt(question, lambda reason: f"Provide the unseal keys with -keys-file: {reason}").strip())
     if shares:
         await snapshot.unseal(ShamirSeal(), shares)
+
+
+async def _unseal_with_static_key(snapshot: SnapshotReader, keys: list[str]) -> None:
+    """Unseal with the owner's saved key of a ``static`` seal. With ``-config``, the server's own copy would be used."""
+    from ...framework.errors import InvalidRequest
+    from ...storage.seals import WrongSealKey
+    from ...storage.seals.group import SealGroup
+    from ...storage.seals.static import StaticSeal, decode_key
+
+    key = decode_key(keys[0].encode(errors="replace")) if len(keys) == 1 else None
+    if key is None:
+        raise CommandError(
+            "The snapshot is from a server with auto-unseal: add -config with its configuration. For a static seal, "
+            "as on a home server, -keys-file can instead contain the unseal key, which has 64 hexadecimal digits.", 1
+        )  # fmt: skip
+    try:
+        await snapshot.unseal(SealGroup({_SAVED_KEY: StaticSeal(_SAVED_KEY, {_SAVED_KEY: key})}), ())
+    except (WrongSealKey, InvalidRequest) as error:
+        raise CommandError(
+            "This key does not open the snapshot. It needs the unseal key from the time when it was taken, and not a "
+            "recovery key. If the server has no static seal, add -config with its configuration.", 1
+        ) from error  # fmt: skip
 
 
 def _run_async(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:

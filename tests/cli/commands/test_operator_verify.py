@@ -9,6 +9,13 @@ from contextlib import closing
 
 import hvac
 import pytest
+from caveau.server.config import ServerConfig
+from caveau.server.core import Core
+from caveau.server.seal.init import initialize
+from caveau.storage.seals.group import SealGroup
+from caveau.storage.seals.static import StaticSeal
+from caveau.storage.sqlite import SqliteStore
+from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import caveau_server_sealed
 
 from ...server.damaging import damage
@@ -148,3 +155,32 @@ def test_a_running_server_is_verified_and_repaired_from_a_snapshot(caveau, tmp_p
         monkeypatch.setattr("caveau.cli.terminal.confirm", lambda question: True)
         caveau(*repair, typed="")
         assert caveau("kv", "get", "-field=code", "kv-v2/door").out == "2"
+
+
+@pytest.mark.parametrize("has_second_seal", [False, True])
+def test_the_saved_key_of_a_static_seal_is_tested_without_the_configuration(caveau, tmp_path, has_second_seal):
+    async def create():
+        store, seals = SqliteStore(tmp_path / "data"), {"static": StaticSeal("2026", {"2026": b"a" * 32})}
+        if has_second_seal:
+            seals["spare"] = StaticSeal("1", {"1": b"b" * 32})
+        await store.open()
+        server = Server()
+        server.core = Core(ServerConfig(), store, SealGroup(seals), clock=server.clock)
+        keys = await initialize(server.core.seal, recovery_shares=1, recovery_threshold=1)
+        server.root = keys["root_token"]
+        snapshot = await save(server)
+        await server.core.stop()
+        await store.close()
+        return snapshot, keys["recovery_keys"][0]
+
+    snapshot, recovery_key = asyncio.run(create())
+    (tmp_path / "home.snap").write_bytes(snapshot)
+
+    def verify(key):
+        (tmp_path / "key").write_text(f"{key}\n")
+        return caveau("operator", "verify", f"-keys-file={tmp_path}/key", f"{tmp_path}/home.snap")
+
+    assert "entries were checked. No damage was found" in verify("61" * 32).out
+    for key, message in (("63" * 32, "does not open"), (recovery_key, "does not open"), ("6161", "64 hexadecimal")):
+        result = verify(key)
+        assert (result.code, message in " ".join(result.err.split())) == (1, True)
