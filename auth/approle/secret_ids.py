@@ -23,6 +23,7 @@ from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
 from ...framework.recent_cache import SHORT_IDLE_SECONDS
 from ...framework.records import record_class
+from ...framework.repair import RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored
 from ...framework.toolkit.intact_reads import get_intact
@@ -115,8 +116,30 @@ def _decode(key: str, raw: bytes) -> SecretId:
     return from_stored(SecretId, stored)
 
 
+async def _search_accessor(storage: ReadView, uid: str, accessor: str) -> str:
+    """Return the hash of the secret ID whose accessor's entry is damaged, or an empty string."""
+    yielder = CooperativeYield()
+    for hashed in await storage.list(f"secret/{uid}/"):
+        raw = await get_intact(storage, f"secret/{uid}/{hashed}")
+        if raw and _decode(hashed, raw).accessor == accessor:
+            return hashed
+        await yielder.maybe_yield()
+    return ""
+
+
+class _AccessorRepairRules(RepairRules):
+    async def reconcile(self, storage: ReadView, key: str, older: bytes | None, now: float) -> bytes | None:
+        """Rebuild a discarded accessor, without which its secret ID would work but not be listed."""
+        if older is not None or not key.startswith("accessor/"):
+            return None
+        uid, _, accessor = key.removeprefix("accessor/").partition("/")
+        return (await _search_accessor(storage, uid, accessor)).encode() or None
+
+
 class SecretIds(Roles):
     """Secret ID endpoints, lookup and deletion."""
+
+    repair_rules = _AccessorRepairRules()
 
     _secret_id_cache = Memo(_decode, idle_seconds=SHORT_IDLE_SECONDS)
 
@@ -217,23 +240,13 @@ class SecretIds(Roles):
             role, hashed = await self._resolve_accessor(req, p)
         except DamagedEntry:
             role = await self._require_role(req, p)
-            hashed = await self._search_accessor(req.storage, role.uid, p.secret_id_accessor)
+            hashed = await _search_accessor(req.storage, role.uid, p.secret_id_accessor)
             if not hashed:
                 raise
         if not hashed:
             raise NotFound(MultipleErrors(_missing_accessor_message(p)).args[0])
         await self.remove_secret_id(req.storage, role.uid, hashed)
         req.storage.delete(f"accessor/{role.uid}/{p.secret_id_accessor}")  # a damaged secret ID does not name it
-
-    async def _search_accessor(self, storage: ReadView, uid: str, accessor: str) -> str:
-        """Return the hash of the secret ID whose accessor's entry is damaged, or an empty string."""
-        yielder = CooperativeYield()
-        for hashed in await storage.list(f"secret/{uid}/"):
-            raw = await get_intact(storage, f"secret/{uid}/{hashed}")
-            if raw and self._secret_id_cache(hashed, raw).accessor == accessor:
-                return hashed
-            await yielder.maybe_yield()
-        return ""
 
     async def _require_role(self, req: Request, p: RoleName) -> Role:
         """Return the role named in the request. Raises NotFound if it does not exist."""

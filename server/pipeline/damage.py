@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Awaitable
 from typing import Protocol
 from urllib.parse import unquote
@@ -18,6 +19,8 @@ from .call import Call, Restart
 
 LISTINGS = frozenset({"list", "scan"})
 SKIPPED_WARNING = "Damaged storage entries were skipped, so this list may be incomplete. Run `caveau operator verify`."
+_IDENTITY_BY_ID = re.compile(r"namespaces/[^/]+/identity/(entity|group|alias|group-alias)/")
+"""A write cannot create these under a given ID, so its second attempt would claim that the ID does not exist."""
 
 
 class Execute(Protocol):
@@ -77,6 +80,7 @@ def may_replace(call: Call, error: DamagedEntry) -> bool:
         and call.needs_token
         and call.mount.engine.replaces_damaged_entries
         and request.parent is None
+        and not (route.op == "update" and _IDENTITY_BY_ID.match(error.key))
         and "cas" not in request.data  # the current version is unknown
         and unquote(error.key.rpartition("/")[2]).lower() == request.path.rpartition("/")[2].lower()
     )

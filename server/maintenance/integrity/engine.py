@@ -189,7 +189,7 @@ class RepairEngine:
         return RepairResult.REPAIRED
 
     async def _replace(self, key: str, stored: bytes, storage: View) -> RepairResult:
-        if await revoke_lost_token(storage, key, self._now):
+        if await revoke_lost_token(storage, self._view, key, self._now):
             return RepairResult.REVOKED
         if is_ledger_key(key):  # The snapshot may be from the original of this server, whose files it would delete.
             storage.delete(key)

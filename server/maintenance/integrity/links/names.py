@@ -29,10 +29,11 @@ async def of_record(entries: Entries, prefix: str, key: str, raw: bytes) -> list
         links -= {*directory.alias_name_keys(alias.mount_accessor, alias.name)}
         if link := await _lacking_name_link(entries, prefix, directory, alias):
             corrections.append(Correction(key, link, record.id.encode(), claimed_at=alias.last_update_time))
-    for link in links:
-        if await entries.intact(link) != record.id.encode() and not await _is_taken(entries, directory, link):
-            corrections.append(Correction(key, link, record.id.encode(), claimed_at=record.last_update_time))
-    return corrections
+    return corrections + [
+        Correction(key, link, record.id.encode(), claimed_at=record.last_update_time)
+        for link in sorted(links)
+        if await entries.intact(link) != record.id.encode() and not await _is_taken(entries, directory, link)
+    ]
 
 
 async def of_link(entries: Entries, prefix: str, key: str, raw: bytes) -> list[Correction]:

@@ -12,6 +12,6 @@ async def test_a_child_is_still_revoked_with_its_parent_if_their_link_is_damaged
     tokens = server.tenant.tokens
     await damage(server, f"{tokens.hash(parent)}/{tokens.hash(child)}")
     await verify(server)
-    assert await repair(server) == {}
+    assert await repair(server) == {"an index entry of the token store": "repaired"}
     await server.call("update", "auth/token/revoke", {"token": parent})
     assert not await server.alive(child)

@@ -314,3 +314,23 @@ async def test_a_response_names_the_repair_command_but_not_the_storage_key(serve
     for text in (render_error(raised.value, "id").body.decode(), failure_message(raised.value)):
         assert "caveau operator verify -repair" in text
         assert "wifi" not in text
+
+
+async def test_disabling_a_damaged_entity_says_to_repair_it(server):
+    entity_id = (await server.call("update", "identity/entity", {"name": "bob"})).data["id"]
+    await damage(server, f"identity/entity/{entity_id}")
+    with pytest.raises(DamagedEntry, match="operator verify -repair"):
+        await server.call("update", f"identity/entity/id/{entity_id}", {"disabled": True})
+
+
+async def test_a_secret_id_stays_listed_if_its_accessor_is_discarded(server):
+    await server.call("update", "sys/auth/approle", {"type": "approle"})
+    await server.call("update", "auth/approle/role/app", {"role_id": "app"})
+    issued = (await server.call("update", "auth/approle/role/app/secret-id")).data
+    await damage(server, accessor := issued["secret_id_accessor"])
+    await verify(server)
+    assert [*(await repair(server, discard=True)).values()] == ["rebuilt"]
+    assert (await server.call("list", "auth/approle/role/app/secret-id")).data["keys"] == [accessor]
+    await server.call("update", "auth/approle/role/app/secret-id-accessor/destroy", {"secret_id_accessor": accessor})
+    with pytest.raises(InvalidRequest):
+        await server.call("update", "auth/approle/login", {"role_id": "app", "secret_id": issued["secret_id"]}, "")
