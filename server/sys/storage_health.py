@@ -52,7 +52,7 @@ class StorageHealthRoutes(RouteGroup):
         monitor = self.monitor
         names = await EntryNames.load(root_view(req)) if monitor.health.count("entry") else EntryNames()
         scrub = monitor.scrub
-        findings = [(each.kind, each.subject, each.detail, each.since) for each in monitor.findings()]
+        findings = [(str(each.kind), each.subject, each.detail, each.since) for each in monitor.findings()]
         links = monitor.health.problems.of_kind(INDEX_PROBLEM).values()
         findings += [("index", each.subject, each.cause, each.since) for each in links]
         return {

@@ -63,11 +63,10 @@ def _is_recovering(world, name):
 
 
 def with_current_snapshot(world, problems):
-    """Return the healthy schedules whose next snapshot is not due within two hours."""
+    """Return the healthy schedules that prune, and whose next snapshot is not due within two hours."""
+    pruning = {name for name, settings in world.data.schedules.items() if settings["retain"]}
     recent = {name for name, time in world.stored_at.items() if world.clock.time() - time < DAY_SECONDS - 7200}
-    return (
-        [] if problems else [name for name in recent & world.data.schedules.keys() if not _is_recovering(world, name)]
-    )
+    return [] if problems else [name for name in recent & pruning if not _is_recovering(world, name)]
 
 
 def schedules_to_keep(before, restored):

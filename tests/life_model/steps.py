@@ -174,7 +174,7 @@ async def boot_with_wrong_clock(world, times=2):
     await respond(world)
     await rules.pass_time(world, rules.SOON_SECONDS)
     unaffected = rules.with_current_snapshot(world, await world.node.problems())
-    before = {*world.files()}
+    newest = {name: max(world.files(name), default="") for name in unaffected}
     for _ in range(times):
         await world.node.shut_down()
         world.step_clock(-_YEARS_SECONDS)
@@ -184,9 +184,9 @@ async def boot_with_wrong_clock(world, times=2):
         await rules.pass_time(world, 60)
     await rules.pass_time(world, 3600)  # until the time is trusted
     for name in unaffected:
-        lost = [file for file in before - {*world.files()} if file.startswith(name) and rules.is_regular(file)]
-        added = [file for file in world.files(name) if file not in before and rules.is_regular(file)]
-        world.require(not (lost and added), "a boot with a wrong clock has displaced a daily snapshot", lost)
+        # One with a wrong date is the first to be pruned. One with the right date would displace an earlier day's.
+        added = [file for file in world.files(name) if file > newest[name] and rules.is_regular(file)]
+        world.require(not added, "a boot with a wrong clock has added a daily snapshot", added)
 
 
 @step()

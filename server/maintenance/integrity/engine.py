@@ -111,7 +111,7 @@ class RepairEngine:
     async def replace(self, lost: Iterable[str]) -> None:
         """Replace the entries that have no exact copy, and make all links agree with their records."""
         # The intact records come first, so that one from a snapshot cannot take their names.
-        can_derive, links, records = await self._derive_links(), [], []
+        can_derive, links, records = await self._derive_links(), list[str](), list[str]()
         for key in lost:
             (links if can_derive and IDENTITY_LINK.fullmatch(key) else records).append(key)
         # The mounts come first, because their types show which entries are secrets.
