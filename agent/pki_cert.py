@@ -7,14 +7,18 @@ import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client
-from .certificates import IssuedCertificate, certificate_from_response, find_rendered_certificates
+from ..framework.wire import parse_bool
+from .certificates import IssuedCertificate, PemBundle, certificate_from_response, is_signed_by, to_pem
 from .config import TemplatesConfig
 from .held_secret import HeldSecret, SecretNotFound
 from .lifetimes import is_temporary, plan_renewal, plan_reread
 from .template import Struct, TemplateError
+
+if TYPE_CHECKING:
+    from cryptography.x509 import Certificate
 
 _ISSUING_PATH = re.compile(
     r"(?P<mount>.+?)/(?:issuer/(?P<issuer>[^/]+)/|cel/)?(?:(?:issue|sign)/[^/]+|sign-verbatim(?:/[^/]+)?)"
@@ -31,11 +35,11 @@ class Call(Protocol):
 
 
 class _Assignment(NamedTuple):
-    """The certificate of one call. ``due`` is when to replace it if it came from a file, and otherwise 0."""
+    """The certificate of one call, and when to replace it."""
 
     certificate: IssuedCertificate
+    due: float
     has_lease: bool = False
-    due: float = 0.0
 
 
 class PkiCertificates:
@@ -52,34 +56,20 @@ class PkiCertificates:
     def retain(self, used: Collection[Call]) -> None:
         self._assigned = {key: assignment for key, assignment in self._assigned.items() if key in used}
 
-    def restore(self, client: Client, key: Call, destination: str) -> HeldSecret | None:
-        """Recover the certificate from the rendered files, unless it is due. A restart does not postpone that."""
-        certificate = self._find(client, key, destination)
-        if certificate is None:
-            return None
-        now, threshold = time.time(), self._config.lease_renewal_threshold
-        due = certificate.time_at(threshold)
-        with contextlib.suppress(OSError):
-            # A role's not_before_duration can make even a new certificate look due, so each start would replace it.
-            if (rendered := Path(destination).stat().st_mtime) >= due:
-                due = min(rendered + threshold * (certificate.not_after - rendered), certificate.time_at(0.9))
-        if due <= now:
-            return None
-        entry = self._entry(certificate, (due - now) / (certificate.not_after - now))
-        self._assigned[key] = _Assignment(certificate, due=entry.plan.due)
-        return self._until_next_check(entry, entry.plan.due)
+    def get(self, client: Client, key: Call, destination: str = "") -> HeldSecret:
+        """Return the certificate of this call, or else the one in ``destination``, unless it is leased, due or revoked.
 
-    def refresh(self, client: Client, key: Call) -> HeldSecret:
-        """Return a new certificate, or a restored one that is neither due nor revoked.
-
-        A restored certificate may have a lease of the previous agent's token, with which it will be revoked.
+        Otherwise, request a new one. A lease is revoked with the previous token, even if that has not happened yet.
         """
-        held = self._assigned.get(key)
-        if held and self._clock() < held.due and _is_valid_for(client, key.path, held.certificate):
-            return self._until_next_check(self._entry(held.certificate, 1.0), held.due)
-        return self.issue(client, key)
+        held = self._assigned.get(key) or self._restore(client, key, destination)
+        if not held or held.has_lease or held.due <= self._clock() or _is_revoked(client, key, held.certificate):
+            return self._issue(client, key)
+        self._assigned[key] = held
+        # A certificate from a file may have a lease of the previous agent's token, so check it again later.
+        check = plan_reread(self._clock(), self._config.static_secret_render_interval)
+        return HeldSecret(_to_struct(held.certificate), check._replace(due=min(held.due, check.due)))
 
-    def issue(self, client: Client, key: Call) -> HeldSecret:
+    def _issue(self, client: Client, key: Call) -> HeldSecret:
         """Request a new certificate. Raises SecretNotFound if there is none, and TemplateError if it is unusable."""
         params = dict(key.given)
         if params.get("format") in ("der", "pkcs12_bundle"):
@@ -88,8 +78,10 @@ class PkiCertificates:
             response = client.write(key.path, params) or {}
             data = response.get("data") or {}
             if certificate := certificate_from_response(data):
-                self._assigned[key] = _Assignment(certificate, has_lease=bool(response.get("lease_id")))
-                return self._entry(certificate, self._config.lease_renewal_threshold)
+                ttl = max(certificate.time_at(1) - time.time(), 1.0)
+                plan = plan_renewal(self._clock(), ttl, 0, False, self._config.lease_renewal_threshold)
+                self._assigned[key] = _Assignment(certificate, plan.due, bool(response.get("lease_id")))
+                return HeldSecret(_to_struct(certificate), plan)
             if not data.get("certificate"):
                 raise SecretNotFound(f"{key.path} did not return a certificate")
             self._unusable.add(key)  # Each retry would make the server issue and store another one.
@@ -98,66 +90,79 @@ class PkiCertificates:
             "correct the cause and restart the agent"
         )
 
-    def _find(self, client: Client, key: Call, destination: str) -> IssuedCertificate | None:
+    def _restore(self, client: Client, key: Call, destination: str) -> _Assignment | None:
         """Return the rendered certificate of this call, or None if there is none or it cannot be told from another."""
-        own = self._assigned.get(key)
-        if own and own.has_lease:  # It is revoked with the previous token, even if that has not happened yet.
-            return None
-        texts = {}
-        for path in {destination, *self._destinations}:
-            with contextlib.suppress(OSError):
-                texts[path] = Path(path).read_text(errors="replace")
-        params = dict(key.given)
-        candidates = find_rendered_certificates(texts.pop(destination, ""), texts.values(), params)
-        if own:
-            candidates = [candidate for candidate in candidates if candidate.cert == own.certificate.cert]
-        else:
-            taken = {other.certificate.cert for other in self._assigned.values()}
-            candidates = [candidate for candidate in candidates if candidate.cert not in taken]
-        candidates = [candidate for candidate in candidates if _is_valid_for(client, key.path, candidate)]
+        params, taken = dict(key.given), [other.certificate.cert for other in self._assigned.values()]
+        files = PemBundle(*map(read_rendered, (destination, *self._destinations)))
+        candidates = [
+            candidate._replace(chain=chain)
+            for candidate in files.requested_with(params, PemBundle(read_rendered(destination)))
+            if candidate.cert not in taken and not _is_revoked(client, key, candidate)
+            if (chain := _fetch_chain(client, key, candidate.cert, files)) is not None
+        ]
         if len(candidates) > 1:
             candidates = [candidate for candidate in candidates if candidate.has_only_names_of(params)]
-        return candidates[0] if len(candidates) == 1 else None
-
-    def _until_next_check(self, entry: HeldSecret, due: float) -> HeldSecret:
-        check = plan_reread(self._clock(), self._config.static_secret_render_interval)
-        entry.plan = entry.plan._replace(due=min(due, check.due))
-        return entry
-
-    def _entry(self, certificate: IssuedCertificate, fraction: float) -> HeldSecret:
-        """Build a cache entry that exposes a certificate to templates for this fraction of its remaining lifetime."""
-        ca = certificate.chain[0] if certificate.chain else ""
-        parts = {"Cert": certificate.cert, "Key": certificate.key, "CA": ca, "CAChain": list(certificate.chain)}
-        value = Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
-        ttl = max(certificate.not_after - time.time(), 1.0)
-        return HeldSecret(value, plan_renewal(self._clock(), ttl, 0, False, fraction))
+        if len(candidates) != 1:
+            return None
+        certificate, now, threshold = candidates[0], time.time(), self._config.lease_renewal_threshold
+        due = certificate.time_at(min(threshold, 0.98))
+        with contextlib.suppress(OSError):
+            # A role's not_before_duration can make even a new certificate look due, so each start would replace it.
+            if (rendered := Path(destination).stat().st_mtime) >= due:
+                due = min(rendered + threshold * (certificate.time_at(1) - rendered), certificate.time_at(0.9))
+        return _Assignment(certificate, self._clock() + due - now)
 
 
-def _is_valid_for(client: Client, path: str, certificate: IssuedCertificate) -> bool:
-    """Return False if the mount of ``path`` has revoked the certificate, or if its issuers have not signed it.
+def read_rendered(path: str) -> str:
+    try:
+        return Path(path).read_text(errors="replace")
+    except OSError:
+        return ""
 
-    These requests need no policy. An engine that does not answer them, such as a plugin, gets the benefit of the doubt.
-    """
+
+def _to_struct(certificate: IssuedCertificate) -> Struct:
+    chain = list(map(to_pem, certificate.chain))
+    parts = {"Cert": to_pem(certificate.cert), "Key": certificate.key, "CA": "".join(chain[:1]), "CAChain": chain}
+    return Struct("certificate", {**parts, "Data": Struct("certificate", parts)})
+
+
+def _is_revoked(client: Client, key: Call, certificate: IssuedCertificate) -> bool:
+    route = _ISSUING_PATH.fullmatch(key.path)
+    return bool(route and _public_data(client, f"{route['mount']}/cert/{certificate.serial}").get("revocation_time"))
+
+
+def _fetch_chain(client: Client, key: Call, cert: Certificate, files: PemBundle) -> tuple[Certificate, ...] | None:
+    """Return the chain that the server has for ``cert``, or None if no issuer of this call has signed it."""
+    issuers = _fetch_issuers(client, key.path)
+    if (
+        not issuers
+    ):  # Without these routes, as on a plugin, the files are all there is. A new certificate may cost quota.
+        return files.chain_of(cert)
+    signers = {chain[0]: chain for chain in issuers if is_signed_by(cert, chain[0])}
+    # A renewed CA keeps its key, so several can match. Choosing the rendered one leaves the files unchanged.
+    issuer = next((ca for ca in (*files.cas, *signers) if ca in signers), None)
+    if issuer is None:
+        return None
+    without_roots = False
+    with contextlib.suppress(ValueError):
+        without_roots = parse_bool(dict(key.given).get("remove_roots_from_chain", ""))
+    return issuer, *(ca for ca in signers[issuer][1:] if not (without_roots and is_signed_by(ca, ca)))
+
+
+def _fetch_issuers(client: Client, path: str) -> list[list[Certificate]]:
+    """Return the chain of each issuer that a call of ``path`` may have used, starting with the default."""
     route = _ISSUING_PATH.fullmatch(path)
     if route is None:
-        return True
-    mount, issuer = route["mount"], route["issuer"]
-    stored = _public_data(client, f"{mount}/cert/{certificate.serial}")
-    if stored.get("revocation_time"):
-        return False
-    # After the default issuer was replaced, its certificates stay in use until they are due.
-    if issuer and issuer != "default":
-        issuers = [issuer]
-    elif stored.get("certificate"):
-        return True
-    else:  # The role may have no_store.
-        issuers = _public_data(client, f"{mount}/issuers", {"list": "true"}).get("keys") or []
-    authorities = [_public_data(client, f"{mount}/issuer/{name}/json").get("certificate") for name in issuers]
-    pems = [pem for pem in authorities if isinstance(pem, str)]
-    return not pems or any(map(certificate.is_signed_by, pems))
+        return []
+    names = [route["issuer"] or "default"]
+    if names == ["default"]:  # After the default issuer was replaced, its certificates stay in use until they are due.
+        names += _public_data(client, f"{route['mount']}/issuers", {"list": "true"}).get("keys") or []
+    issuers = (_public_data(client, f"{route['mount']}/issuer/{name}/json") for name in names)
+    return [cas for data in issuers if (cas := PemBundle(data.get("certificate"), *data.get("ca_chain") or ()).cas)]
 
 
 def _public_data(client: Client, path: str, query: dict[str, str] | None = None) -> Mapping[str, Any]:
+    """Read a route that needs no policy. The result is empty if the engine lacks that route."""
     try:
         return (client.read(path, query) or {}).get("data") or {}
     except APIError as error:

@@ -31,13 +31,14 @@ from .template import FUNCTIONS, Scratch, Struct, TemplateError, from_json
 _log = logging.getLogger("caveau.agent.template")
 
 _UNUSED = "no template uses it"
+_EMPTY_WRITE = "write"
 _SAVED_KEY_PREFIX = "secret/"
 _FILE_POLL_SECONDS = 2.0
 
 
 class Key(NamedTuple):
-    """Identifies a source. ``kind`` is the name of the template function, and ``params`` are the parameters of a
-    write.
+    """Identifies a source. ``kind`` is the name of the template function or ``_EMPTY_WRITE``, and ``given`` are the
+    parameters of a write.
     """
 
     kind: str
@@ -126,8 +127,7 @@ class Sources:
         Raises ClientError, OSError, Missing or TemplateError if it cannot be read.
         """
         if key not in self._entries and key.kind == "pkiCert":
-            restored = self._certificates.restore(self._client, key, destination)
-            self._entries[key] = restored or self._certificates.issue(self._client, key)
+            self._entries[key] = self._certificates.get(self._client, key, destination)
         elif key not in self._entries:
             self._entries[key] = self._restore(key) or self._read(key)
         return self._entries[key].value
@@ -141,7 +141,16 @@ class Sources:
             return self.get(key, destination)
 
         def secret(path: str, *args: str) -> Any:
-            return get("secret", path, args)
+            if not args or any(args):
+                return get("secret", path, args)
+            # With only empty arguments, Vault Agent writes. Earlier releases read, so that still comes first.
+            if Key(_EMPTY_WRITE, path.strip().strip("/")) not in self._entries:
+                try:
+                    return get("secret", path)
+                except APIError as error:
+                    if error.status not in (403, 405):
+                        raise
+            return get(_EMPTY_WRITE, path)
 
         def secrets(path: str) -> Any:
             return get("secrets", path)
@@ -190,9 +199,9 @@ class Sources:
                     self._list_secrets(key.path), self._plan_reread(self._config.static_secret_render_interval)
                 )
             case "pkiCert":
-                return self._certificates.refresh(self._client, key)
+                return self._certificates.get(self._client, key)
         requested = self._clock()
-        secret = self._write_secret(key) if key.given else self._read_secret(key.path)
+        secret = self._write_secret(key) if key.given or key.kind == _EMPTY_WRITE else self._read_secret(key.path)
         _log.debug("read", extra=values(path=key.path))
         if not secret:
             return HeldSecret(None, self._plan_reread(self._config.static_secret_render_interval))
@@ -218,7 +227,8 @@ class Sources:
         """Write the key's parameters to its path, and return the response."""
         path, params = self.data_path(key.path), dict(key.given)
         has_versions = any(is_kv and path.startswith(f"{mount}data/") for mount, is_kv in self._mounts.items())
-        return self._client.with_settings(returns_held=True).write(path, {"data": params} if has_versions else params)
+        body = {"data": params} if has_versions and params else params  # An empty write must not erase a KV secret.
+        return self._client.with_settings(returns_held=True).write(path, body)
 
     def _list_secrets(self, path: str) -> list[Any]:
         """List the keys at a path. As in Vault, an empty result is not an error."""

@@ -1,9 +1,12 @@
 """After a restart or a login, each call of ``pkiCert`` gets its own certificate back, unless that is revoked."""
 
+import textwrap
+
 import pytest
 from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
+from caveau.cli.client import ClientError
 from cryptography import x509
 
 from .test_rendering import make_config
@@ -33,6 +36,10 @@ class Template:
             values.append(self.sources.get(key, str(self.file)).fields)
         self.file.write_text("".join(value["Cert"] + value["Key"] for value in values))
         return [value["Cert"] for value in values]
+
+    def fields(self, path="a/issue/web", **params):
+        key = Key("pkiCert", path, (("common_name", "node"), *params.items()))
+        return self.sources.get(key, str(self.file)).fields["Data"].fields
 
     def revoke(self, pem):
         serial = x509.load_pem_x509_certificate(pem.encode()).serial_number
@@ -97,3 +104,85 @@ def test_a_restored_certificate_is_replaced_once_it_is_revoked(template):
     template.revoke(*first)  # as when the token of the previous agent expires
     template.now = 800
     assert template.render("a/issue/leased") != first
+
+
+def test_a_login_keeps_the_certificate_whatever_its_file_has(template):
+    first = template.fields()
+    template.sources.set_token(template.caveau.token)
+    assert template.fields() == first
+    template.revoke(first["Cert"])
+    template.sources.set_token(template.caveau.token)
+    assert template.fields()["Cert"] != first["Cert"]
+
+
+def add_intermediate(caveau):
+    """Let ``b`` issue with an intermediate CA that has two roots, because the root of ``a`` was renewed."""
+    csr = caveau.write("b/intermediate/generate/internal", {"common_name": "int", "key_type": "ec"})["data"]["csr"]
+    signed = caveau.write("a/root/sign-intermediate", {"csr": csr, "ttl": "10h", "format": "pem_bundle"})["data"]
+    renewed = caveau.write("a/root/renew", {"not_after": "2100-01-01T00:00:00Z"})["data"]["certificate"]
+    imported = caveau.write("b/intermediate/set-signed", {"certificate": f"{signed['certificate']}\n{renewed}"})["data"]
+    issuer = next(issuer for issuer, key in imported["mapping"].items() if key)
+    caveau.write("b/config/issuers", {"default": issuer})
+
+
+@pytest.mark.parametrize(
+    ("params", "length"),
+    [
+        ({}, 3),
+        ({"format": "pem_bundle"}, 3),
+        ({"remove_roots_from_chain": "true"}, 1),
+        ({"private_key_format": "pkcs8"}, 3),
+    ],
+)
+def test_a_restart_renders_what_the_server_gave_from_only_the_certificate_and_key(template, params, length):
+    add_intermediate(template.caveau)
+    first = template.fields("b/issue/web", **params)
+    assert len(first["CAChain"]) == length
+    template.file.write_text(first["Cert"] + first["Key"])
+    template.restart()
+    assert template.fields("b/issue/web", **params) == first
+
+
+def test_a_key_that_was_indented_again_and_again_is_repaired(template):
+    first = template.fields(private_key_format="pkcs8")
+    header, _, rest = first["Key"].partition("\n")
+    template.file.write_text(textwrap.indent(f"{first['Cert']}{header}\n{textwrap.indent(rest, '    ')}", "  "))
+    template.restart()
+    assert template.fields(private_key_format="pkcs8") == first
+
+
+@pytest.mark.parametrize("has_ca", [True, False])
+def test_after_a_renewal_of_the_ca_the_rendered_one_is_preferred_and_then_the_default(template, has_ca):
+    first = template.fields()
+    template.file.write_text(first["Cert"] + first["Key"] + first["CA"] * has_ca)
+    renewed = template.caveau.write("a/root/renew", {"not_after": "2100-01-01T00:00:00Z"})["data"]
+    template.caveau.write("a/config/issuers", {"default": renewed["issuer_id"]})
+    template.restart()
+    second = template.fields()
+    assert second["Cert"] == first["Cert"]
+    assert second["CA"].strip() == (first["CA"] if has_ca else renewed["certificate"]).strip()
+
+
+def test_a_certificate_whose_issuer_was_deleted_is_replaced_by_a_restart(template):
+    first = template.render("a/issue/web")
+    template.caveau.client.delete("a/issuer/one")
+    template.caveau.write("a/config/issuers", {"default": "two"})
+    template.restart()
+    assert template.render("a/issue/web") != first
+
+
+def test_a_mount_without_issuer_routes_keeps_the_rendered_cas_that_verify_the_certificate(template):
+    first, namesake = template.fields(), template.fields("b/issue/web")["CA"]
+    template.file.write_text(namesake + first["Cert"] + first["CA"] + first["Key"])
+    template.restart()
+    with template.caveau.failing(404, "a/issuer*"):
+        assert template.fields() == first
+
+
+def test_nothing_is_rendered_without_the_chain_while_the_server_fails(template):
+    first = template.fields()
+    template.file.write_text(first["Cert"] + first["Key"])
+    template.restart()
+    with template.caveau.failing(503, "a/issuer*"), pytest.raises(ClientError):
+        template.fields()
+    assert template.fields() == first
