@@ -321,7 +321,7 @@ class Proxy:
             self._changed.set()
         except (ResponseTimeout, WriteInterrupted):
             self._cache.handle_revocation(path, token, body)
-            self._static_cache.handle_write(request.method, request.raw_path, headers)
+            self._static_cache.handle_write(request.method, request.raw_path, headers, body)
             raise
         finally:
             done.set()

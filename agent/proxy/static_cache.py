@@ -82,7 +82,7 @@ class StaticSecretCache:
         if _is_invalid_token(reply):
             self.evict_token(token)
         if reply.status < 400:
-            self.handle_write(method, target, headers)
+            self.handle_write(method, target, headers, body)
         if not self._interval or method not in _READ_METHODS or body or _is_inconclusive(reply):
             return
         self._entries.pop(key, None)
@@ -93,13 +93,15 @@ class StaticSecretCache:
             namespace_headers = {"X-Vault-Namespace": namespace} if namespace else {}
             self._entries[key] = _Entry(method, target, namespace_headers, token, reply, self._clock())
 
-    def handle_write(self, method: str, target: str, headers: Mapping[str, str]) -> None:
+    def handle_write(self, method: str, target: str, headers: Mapping[str, str], body: bytes) -> None:
         """Discard all tokens' copies of a secret that a request has or may have changed, and read them again soon."""
         if method not in _WRITE_METHODS:
             return
         changed, due = _secret_name(target, headers), self._clock() - self._interval
+        folder = _removed_folder(method, changed, body)
         for key, entry in self._entries.items():
-            if _secret_name(entry.target, entry.headers) == changed:
+            name = _secret_name(entry.target, entry.headers)
+            if name == changed or (folder and name[: len(folder)] == folder):
                 # A new object, so that a refresh which is in flight does not store the old value.
                 self._entries[key] = replace(entry, reply=None, read_at=due, refreshing=False)
 
@@ -217,8 +219,26 @@ def _secret_name(target: str, headers: Mapping[str, str]) -> list[str]:
     """Return the segments that all requests for one secret share, however they name its namespace."""
     path = unquote(target.partition("?")[0]).removeprefix("/v1/")
     namespace = headers.get("X-Vault-Namespace", "").strip("/")
-    segments = f"{'' if namespace == 'root' else namespace}/{path}".split("/")
-    return [segment for segment in segments if segment and segment not in _KV_V2_SEGMENTS]
+    return _segments(f"{'' if namespace == 'root' else namespace}/{path}")
+
+
+def _segments(path: str) -> list[str]:
+    return [segment for segment in path.split("/") if segment and segment not in _KV_V2_SEGMENTS]
+
+
+def _removed_folder(method: str, name: list[str], body: bytes) -> list[str]:
+    """Return the secret, folder, mount or namespace that a write to ``name`` moves away or deletes as a whole."""
+    if "sys" not in name:
+        return []
+    start = name.index("sys")
+    namespace, route = name[:start], name[start + 1 :]
+    if method == "DELETE" and route[:1] in (["mounts"], ["namespaces"]):
+        removed = route[1:]
+    elif route in (["move"], ["remount"]) and not (params := json_object(body)).get("dry_run"):
+        removed = _segments(str(params.get("from") or ""))
+    else:
+        return []
+    return namespace + removed if removed else []
 
 
 def _namespace(entry: _Entry) -> str:

@@ -250,3 +250,25 @@ async def test_a_write_discards_all_copies_of_its_secret_until_they_are_read_aga
     assert [copies.get(key) is not None for key in keys] == [is_kept, is_kept]
     await copies.refresh()
     assert all(map(copies.get, keys))
+
+
+@pytest.mark.parametrize(
+    ("method", "target", "body", "is_kept"),
+    [
+        ("POST", "/v1/team/sys/move", b'{"from": "secret/apps/db", "to": "secret/db"}', False),
+        ("POST", "/v1/team/sys/move", b'{"from": "secret/apps/", "to": "secret/old/"}', False),
+        ("POST", "/v1/team/sys/remount", b'{"from": "secret", "to": "old"}', False),
+        ("DELETE", "/v1/team/sys/mounts/secret", b"", False),
+        ("DELETE", "/v1/sys/namespaces/team", b"", False),
+        ("POST", "/v1/team/sys/move", b'{"from": "secret/apps/", "to": "secret/old/", "dry_run": true}', True),
+        ("POST", "/v1/team/sys/move", b'{"from": "secret/app", "to": "secret/old"}', True),
+        ("POST", "/v1/team/sys/move", b"{}", True),
+        ("POST", "/v1/team/sys/copy", b'{"from": "secret/apps/db", "to": "secret/db"}', True),
+        ("POST", "/v1/team/sys/mounts/secret/tune", b"{}", True),
+        ("DELETE", "/v1/sys/mounts/secret", b"", True),
+    ],
+)
+def test_a_copy_is_discarded_when_its_secret_or_mount_is_moved_or_removed(method, target, body, is_kept):
+    copies, _, (key,) = make_filled_cache(None, ("/v1/team/secret/data/apps/db", "a"))
+    copies.handle_response(b"write", method, target, {}, "c", body, Reply(204, {}, b""))
+    assert (copies.get(key) is not None) == is_kept
