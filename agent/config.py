@@ -129,6 +129,8 @@ def _parse_argv(raw: Value) -> tuple[str, ...]:
     if not isinstance(items, list) or not all(isinstance(item, str) for item in items):
         raise ValueError('must be a list of strings with the command and its arguments, such as ["touch", "file"]')
     words = tuple(str(item) for item in items)
+    if len(words) == 1 and not words[0].strip():  # Generated configurations write this for "no command".
+        return ()
     return ("/bin/sh", "-c", words[0]) if len(words) == 1 and len(words[0].split()) > 1 else words
 
 

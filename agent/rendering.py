@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import logging
 import os
-import signal
-import subprocess
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
-from threading import Event
+from threading import Event, Thread
 from typing import Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client, ClientError
@@ -16,20 +14,24 @@ from ..framework.backoff import Backoff
 from ..framework.formats.globs import matches
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
+from .certificates import PemBundle
 from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, TemplatesConfig
 from .errors import format_error
 from .files import Destination
 from .held_secret import SecretNotFound
 from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
+from .pki_cert import read_rendered
 from .sources import Key, Sources
 from .supervisor import Supervisor
 from .template import UNSUPPORTED_FUNCTIONS, Template, TemplateError
 from .template.go_builtins import FUNCTIONS as GO_BUILTINS
+from .template_commands import Command, run_commands
 
 _log = logging.getLogger("caveau.agent.template")
 
 _NEVER = float("inf")
+_MIN_FILE_CHECK_SECONDS = 1.0
 
 
 class RenderFailed(Exception):
@@ -52,13 +54,6 @@ class Target(Protocol):
         """
 
 
-class Command(NamedTuple):
-    """A command to run after rendering, with its timeout in seconds; 0 means no timeout."""
-
-    argv: tuple[str, ...]
-    timeout: float
-
-
 class FileTarget:
     """A render target that writes to a file."""
 
@@ -79,24 +74,6 @@ class FileTarget:
             return None
         _log.info("rendered", extra=values(path=self.destination))
         return Command(self._config.command, self._config.command_timeout) if self._config.command else None
-
-
-def _run_command(command: Command, path: str) -> None:
-    """Run the command for the rendered file ``path``, and kill it on timeout. Failures are only logged."""
-    log_fields = values(path=path)
-    try:
-        # A separate process group lets us kill its child processes too.
-        process = subprocess.Popen(command.argv, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
-    except OSError as error:
-        _log.error("the command failed: %s", format_error(error), extra=log_fields)
-        return
-    try:
-        if code := process.wait(command.timeout or None):
-            _log.error("the command failed: exit code %d", code, extra=log_fields)
-    except subprocess.TimeoutExpired:
-        _log.error("the command timed out after %g seconds", command.timeout, extra=log_fields)
-        os.killpg(process.pid, signal.SIGKILL)
-        process.wait()
 
 
 class VariableTarget:
@@ -140,13 +117,13 @@ class _Failures:
 
 class _Rendering:
     """A template and its schedule: ``due`` is when to render it, and ``since`` when the first pending change
-    occurred.
+    occurred. ``keeps_file`` is false if there is no file to keep, or if the template's command has moved it away.
     """
 
     def __init__(self, target: Target, functions: Mapping[str, Callable[..., Any]], retry_policy: RetryPolicy) -> None:
         self.target, self.failures = target, _Failures(retry_policy)
         self.used: set[Key] = set()
-        self.due, self.since = 0.0, 0.0
+        self.due, self.since, self.keeps_file = 0.0, 0.0, bool(target.destination)
         self._functions = functions
         self._source: bytes | None = None  # None, because an empty template is valid
         self.read()
@@ -179,6 +156,13 @@ class _Rendering:
         self.template = template
         return True
 
+    def has_certificate(self) -> bool:
+        """Return whether the rendered file has a certificate or key that ``pkiCert`` could take back."""
+        if b"pkiCert" not in (self._source or b""):  # Other templates need not load the X.509 library.
+            return False
+        bundle = PemBundle(read_rendered(self.target.destination))
+        return bool(bundle.leaves or bundle.keys)
+
     def schedule(self, now: float) -> None:
         """Schedule rendering after a change. Changes in quick succession are rendered once."""
         min_wait, max_wait = self.target.wait
@@ -191,6 +175,7 @@ class Renderer:
     """Keeps templates rendered.
 
     ``on_settled`` is called when all templates are rendered, and ``on_denied`` when the server denies a request.
+    Commands get ``address`` in their environment.
     """
 
     def __init__(
@@ -203,16 +188,21 @@ class Renderer:
         on_denied: Callable[[], None],
         saved: Persistence,
         clock: Callable[[], float] | None = None,
+        address: str = "",
     ) -> None:
         self._config, self._clock = config, clock or SuspendAwareClock()
         files = [target.destination for target in targets if isinstance(target, FileTarget)]
         self._sources = Sources(client, config, saved, self._clock, files)
         functions = self._sources.functions(set())
         self._renderings = [_Rendering(target, functions, retry_policy) for target in targets]
-        self._retry_policy = retry_policy
+        # A call of pkiCert finds its certificate through the file of the first template that makes it. A template
+        # with only the CA must therefore come later, or it would request a new certificate at every start.
+        self._render_order = sorted(self._renderings, key=lambda rendering: not rendering.has_certificate())
+        self._retry_policy, self._address = retry_policy, address
+        self._files_due = 0.0
         self._failures: dict[Key, _Failures] = {}  # for secrets that have already been rendered
         self._on_settled, self._on_denied = on_settled, on_denied
-        self._token = ""
+        self._token = self._token_in_use = ""
         self._woken = Event()
         self._stopping = self._reload_requested = False
 
@@ -235,18 +225,17 @@ class Renderer:
         """Render each template when it is due, and all of them after the token changes, until ``stop`` is called.
         Raises RenderFailed if a rendering error is fatal.
         """
-        current_token = ""
         while not self._stopping:
-            if self._token != current_token:
-                current_token = self._token
-                self._sources.set_token(current_token)
+            if self._token != self._token_in_use:
+                self._token_in_use = self._token
+                self._sources.set_token(self._token_in_use)
                 self._failures.clear()
                 for rendering in self._renderings:
                     rendering.schedule(self._clock())
             if self._reload_requested:
                 self._reload_requested = False
                 self._read_templates()
-            pause = self._process_due() if current_token else _NEVER
+            pause = self._process_due() if self._token_in_use else _NEVER
             self._woken.wait(min(pause, MAX_SLEEP_SECONDS))
             self._woken.clear()
 
@@ -263,29 +252,70 @@ class Renderer:
 
     def _process_due(self) -> float:
         """Refresh the secrets and render the templates that are due. Returns the seconds until more work is due."""
-        for key, changed in self._sources.refresh(self._on_refresh_error):
-            self._failures.pop(key, None)
-            for rendering in self._renderings:
-                if changed and key in rendering.used:
-                    rendering.schedule(self._clock())
+        self._refresh_sources()
+        self._schedule_deleted_files()
         busy = any(rendering.due < _NEVER for rendering in self._renderings)
-        # Each command runs once, after all of its files are written, such as a certificate and its key.
-        commands: dict[Command, str] = {}
+        rendered: dict[_Rendering, Command | None] = {}
         try:
-            for rendering in self._renderings:
-                if rendering.due <= self._clock() and not self._stopping and (command := self._render(rendering)):
-                    commands.setdefault(command, rendering.target.destination)
+            for rendering in self._render_order:
+                if rendering.due <= self._clock() and not self._stopping:
+                    rendered[rendering] = self._render(rendering)
+            # Decided now, because a secret that is read again during a slow command schedules its template again.
+            is_settled = all(rendering.due == _NEVER for rendering in self._renderings)
         finally:
-            for command, path in commands.items():
-                _run_command(command, path)
-        due = min(rendering.due for rendering in self._renderings)
-        if due == _NEVER:
+            self._run_commands(rendered)
+        for rendering, command in rendered.items():
+            if command:
+                rendering.keeps_file = os.path.lexists(rendering.target.destination)
+        if is_settled:
             used = {key for rendering in self._renderings for key in rendering.used}
             self._sources.evict_unused(used)
             self._failures = {key: failures for key, failures in self._failures.items() if key in used}
             if busy:
                 self._on_settled()
-        return max(0.0, min(due, self._sources.due) - self._clock())
+        due = min(self._sources.due, self._files_due, *(rendering.due for rendering in self._renderings))
+        return max(0.0, due - self._clock())
+
+    def _refresh_sources(self) -> None:
+        """Renew or reread the secrets that are due, and schedule the templates of those that have changed."""
+        for key, changed in self._sources.refresh(self._on_refresh_error):
+            self._failures.pop(key, None)
+            for rendering in self._renderings:
+                if changed and key in rendering.used:
+                    rendering.schedule(self._clock())
+
+    def _schedule_deleted_files(self) -> None:
+        """Schedule the templates whose files are gone. A certificate or a constant has no secret that would do that."""
+        now = self._clock()
+        if now < self._files_due:
+            return
+        self._files_due = now + max(self._config.static_secret_render_interval, _MIN_FILE_CHECK_SECONDS)
+        for rendering in self._renderings:
+            if rendering.keeps_file and rendering.due == _NEVER and not os.path.lexists(rendering.target.destination):
+                rendering.schedule(now)
+
+    def _run_commands(self, rendered: Mapping[_Rendering, Command | None]) -> None:
+        """Run the commands in the order of their templates. Leases are renewed meanwhile, but no file changes.
+
+        Each command runs once, after all of its files are written, such as a certificate and its key.
+        """
+        commands: dict[Command, str] = {}
+        for rendering in self._renderings:
+            if command := rendered.get(rendering):
+                commands.setdefault(command, rendering.target.destination)
+        if not commands:
+            return
+        runner = Thread(target=run_commands, args=(commands, self._address), name="commands", daemon=True)
+        runner.start()
+        try:
+            while True:
+                runner.join(min(max(0.0, self._sources.due - self._clock()), MAX_SLEEP_SECONDS))
+                # After a new login, everything is read again with the new token.
+                if not runner.is_alive() or self._stopping or self._token != self._token_in_use:
+                    break
+                self._refresh_sources()
+        finally:
+            runner.join()
 
     def _render(self, rendering: _Rendering) -> Command | None:
         """Render a template to its target, and return the command to run, if any. Schedules a retry on failure."""

@@ -18,6 +18,7 @@ from caveau.agent.load import load
 from caveau.agent.run import create_client
 from caveau.agent.sources import Key, Sources
 from caveau.agent.template import TemplateError
+from caveau.cli.client import APIError
 from caveau.server.config import ConfigError
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token
@@ -445,3 +446,85 @@ def test_a_write_error_includes_the_path():
 def test_an_unknown_owner_is_reported_with_its_directive(directive, name) -> None:
     with pytest.raises(ConfigError, match=f'^agent.hcl:6: {directive} "{name}" does not exist'):
         Destination(FileTemplateConfig(origin="agent.hcl:6", destination="out", **{directive: name}))
+
+
+def test_a_template_with_only_the_ca_does_not_cause_a_new_certificate(caveau, home):
+    mount_pki(caveau)
+    text = make_config(caveau, home, 'contents = "a"\ndestination = "$HOME/a"')
+    for part in ("CA", "Cert", "Key"):
+        contents = f"{{{{ (pkiCert `pki/issue/web` `common_name=a`).{part} }}}}"
+        text += f'template {{\ncontents = "{contents}"\ndestination = "$HOME/{part}"\n}}\n'
+    for _ in range(2):
+        with home.agent(f"exit_after_auth = true\n{text}") as agent:
+            assert agent.exit_codes.get(timeout=120) == 0
+    assert len(caveau.client.list("pki/certs")["data"]["keys"]) == 2  # including the CA certificate
+
+
+@pytest.mark.parametrize("capabilities", ['"update"', '"read", "update"'])
+def test_an_empty_argument_writes_to_a_path_that_cannot_be_read(caveau, home, capabilities):
+    caveau.write("sys/policies/acl/app", {"policy": f'path "sys/tools/random" {{ capabilities = [{capabilities}] }}'})
+    sources = start_sources(caveau, home)
+    sources.set_token(caveau.write("auth/token/create", {"policies": ["app"]})["auth"]["client_token"])
+    secret = sources.functions(set())["secret"]
+    first = secret("sys/tools/random", "")
+    assert first.fields["Data"]["random_bytes"]
+    assert secret("sys/tools/random", "") is first
+
+
+def test_an_empty_argument_still_reads_and_never_erases_a_secret(caveau, home):
+    caveau.seed({"secret/app": {"password": "kept"}})
+    caveau.write("sys/policies/acl/app", {"policy": 'path "secret/data/app" { capabilities = ["update"] }'})
+    sources = start_sources(caveau, home)
+    sources.set_token(caveau.write("auth/token/create", {"policies": ["app"]})["auth"]["client_token"])
+    with pytest.raises(APIError, match="no data provided"):
+        sources.functions(set())["secret"]("secret/app", "")
+    sources.set_token(caveau.token)
+    assert sources.functions(set())["secret"]("secret/app", "").fields["Data"]["data"] == {"password": "kept"}
+
+
+@pytest.mark.parametrize("command", ['""', '" "', '[""]', "[]"])
+def test_an_empty_command_is_not_run(caveau, home, caplog, command):
+    text = make_config(caveau, home, f'contents = "a"\ndestination = "$HOME/a"\ncommand = {command}')
+    with home.agent(f"exit_after_auth = true\n{text}") as agent:
+        assert agent.exit_codes.get(timeout=120) == 0
+    assert "the command failed" not in caplog.text
+
+
+@pytest.mark.parametrize("inherited", ["", "http://127.0.0.1:1"])
+def test_a_command_gets_the_address_unless_the_agent_has_inherited_one(caveau, home, monkeypatch, inherited):
+    monkeypatch.setenv("VAULT_ADDR", inherited)
+    template = 'contents = "a"\ndestination = "$HOME/a"\ncommand = "echo $VAULT_ADDR >$HOME/address"'
+    with home.agent(make_config(caveau, home, template)):
+        assert until(lambda: home.read("address")).strip() == (inherited or caveau.address)
+
+
+def test_a_deleted_file_comes_back_unless_its_own_command_has_moved_it(caveau, home):
+    text = make_config(
+        caveau,
+        home,
+        'contents = "a"\ndestination = "$HOME/moved"\ncommand = "cat $HOME/moved >>$HOME/all; rm $HOME/moved"',
+    )
+    text += 'template {\ncontents = "b"\ndestination = "$HOME/deleted"\n}'
+    with home.agent(text):
+        for _ in range(2):
+            until(lambda: home.read("deleted"))
+            (home.directory / "deleted").unlink()
+        until(lambda: home.read("deleted"))
+    assert home.read("all") == "a"
+
+
+def test_a_lease_is_renewed_while_a_command_runs_but_no_file_changes(caveau, home):
+    caveau.seed({"secret/app": {"password": "first"}})
+    lease = '{{ with secret "auth/token/create" "period=2s" "policies=default" }}{{ .Auth.ClientToken }}{{ end }}'
+    text = make_config(caveau, home, f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"')
+    text += f'template {{\ncontents = {json.dumps(lease)}\ndestination = "$HOME/lease"\n'
+    text += 'exec {\ncommand = "until test -e $HOME/go; do sleep 0.05; done"\ntimeout = "5m"\n}\n}'
+    with home.agent(text):
+        try:
+            until(lambda: home.read("lease"))
+            caveau.seed({"secret/app": {"password": "second"}})
+            until(lambda: sum("auth/token/renew-self" in request for request in caveau.requests))
+            assert home.read("app") == "first"
+        finally:
+            home.write("go", "")
+        until(lambda: home.read("app") == "second")
