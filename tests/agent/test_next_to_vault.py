@@ -186,6 +186,15 @@ def test_a_ca_that_no_file_has_as_plain_pem_and_the_commands_of_templates(agents
     assert seen == [(True, ours.server.address, False)] * 2
 
 
+def test_a_bundle_keeps_its_ca_next_to_a_file_with_the_new_one(agents):
+    runs = vault, ours = agents({name: APPLICATIONS[name] for name in ("bundle", "current")})
+    step(runs, "start", Run.start)
+    step(runs, "new CA", lambda run: (run.replace_ca(), run.settle()))
+    step(runs, "restart", restart)
+    assert differences(vault, ours) == {}
+    assert str(ours.outcomes["restart", "bundle"]) == "same, 0 run, 0 issued"
+
+
 def test_the_files_of_release_0_9_are_reused_and_repaired(caveau, postgresql, tmp_path):
     require("openssl")
     applications = {
