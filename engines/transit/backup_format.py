@@ -254,6 +254,8 @@ def _load_symmetric(type_: KeyType, entry: Mapping[str, Any]) -> tuple[bytes, No
     """Return the symmetric key in a backup entry, and None in place of a public key. Raises InvalidRequest if its size
     is wrong for ``type_``.
     """
+    if entry.get("public_key"):  # OpenBao stores ML-DSA keys under the numbers that Vault and Caveau use for CMAC.
+        raise InvalidRequest("its key type is unknown")
     key = decode(entry["key"])
     check_size(type_, len(key))
     return key, None
