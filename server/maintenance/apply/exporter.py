@@ -45,6 +45,7 @@ _EXPLICIT_IDENTITY_FIELDS: Final[Data] = {
 """Fields that decide who has which access, with their empty values. They are exported even then, because ``apply``
 leaves an omitted field unchanged, so a second export could not remove a user's last policy.
 """
+_SAFEGUARD_PREFIXES: Final = ("bind_", "enforce_", "require_")
 
 Files = dict[str, dict[str, Any]]
 """Exported objects, by file name (without a suffix) and then by API path."""
@@ -94,6 +95,7 @@ class Exporter:
             if warning := self._ids.omission_warning(item.object, data) or _foreign_webhook_warning(item.object, data):
                 self.warnings.append(warning)
                 continue
+            self.warnings += _hidden_secret_warnings(item.object, data)
             fields = self._ids.to_file(item.object, data, self._export_fields(item, data))
             # these exist only if a user created them
             is_named = item.schema.endswith("}") or isinstance(item.object, GeneratedIdResource)
@@ -214,6 +216,9 @@ class Exporter:
         fields |= {
             name: actual[name] or empty for name, empty in explicit.items() if name in actual and name in writable
         }
+        is_role = item.schema.endswith("}") and not item.schema.startswith(("sys/", "identity/"))
+        if is_role:
+            fields |= {name: value for name, value in actual.items() if name in writable and _is_safeguard(name, value)}
         match item.object:
             case MountResource():
                 settings = _non_default_fields(self._schema.fields(f"{item.schema}/tune"), actual.get("config") or {})
@@ -281,6 +286,23 @@ def _is_builtin_default(resource: Resource, actual: Data) -> bool:
         exempt = actual.get("rate_limit_exempt_paths")
         return exempt == [*DEFAULT_EXEMPT_PATHS] and not any(value for value in actual.values() if value is not exempt)
     return is_unmodified_builtin(resource.path, actual)
+
+
+def _hidden_secret_warnings(resource: Resource, actual: Data) -> list[str]:
+    """Return a warning for each secret of which the server returns only that it is set."""
+    return [
+        f"The {name.removesuffix('_set')} of {resource.path} was not exported, because the server does not return it. "
+        "Add it to the file before you apply that, or the object will not work on another server."
+        for name, value in actual.items()
+        if name.endswith("_set") and value is True
+    ]
+
+
+def _is_safeguard(name: str, value: Any) -> bool:
+    """Return whether a flag of a role has its restrictive value, which a later export must be able to restore."""
+    if name == "allow_instance_migration":  # Vault rejects it on an IAM role, even if it is false.
+        return False
+    return value is False if name.startswith("allow_") else value is True and name.startswith(_SAFEGUARD_PREFIXES)
 
 
 def _foreign_webhook_warning(resource: Resource, actual: Data) -> str:

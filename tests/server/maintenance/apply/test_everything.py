@@ -140,3 +140,32 @@ def test_a_file_that_is_written_in_parts_is_one_document(tmp_path: Path):
     objects = {f"kv/{number}": {"text": text} for number, text in enumerate(("a\n\n", "b\n...\n", "...", "\n", "c"))}
     assert write_files(tmp_path, [("secrets/kv", {path: data}) for path, data in objects.items()], 0o600) == 1
     assert yaml.safe_load((tmp_path / "secrets/kv.yaml").read_text()) == objects
+
+
+async def test_an_export_warns_about_a_reviewer_token_that_it_cannot_read():
+    server = await Server().start()
+    await server.call("update", "sys/auth/kubernetes", {"type": "kubernetes"})
+    config = {"kubernetes_host": "https://127.0.0.1:1", "disable_local_ca_jwt": True}
+    warnings = []
+    for secret in ({}, {"token_reviewer_jwt": "e30.e30.c2ln"}):
+        await server.call("update", "auth/kubernetes/config", config | secret)
+        exporter = Exporter(InternalApi(server.core.handle, server.root))
+        await exporter.files()
+        warnings.append(
+            [warning for warning in exporter.warnings if "token_reviewer_jwt of auth/kubernetes" in warning]
+        )
+    assert list(map(len, warnings)) == [0, 1]
+
+
+async def test_a_second_export_restores_the_safeguards_of_roles(tmp_path: Path):
+    old, new = await Server().start(), await Server().start()
+    for path in ("mounts/pki", "auth/approle", "auth/aws"):
+        await old.call("update", f"sys/{path}", {"type": path.partition("/")[2]})
+    await old.call("update", "auth/aws/role/web", {"bound_iam_principal_arn": "arn:aws:iam::123456789012:*"})
+    for is_open in (True, False):
+        await old.call("update", "pki/roles/web", {"allow_any_name": is_open, "enforce_hostnames": not is_open})
+        await old.call("update", "auth/approle/role/web", {"bind_secret_id": not is_open, "token_bound_cidrs": "::1"})
+        await export(old, tmp_path / str(is_open))
+        await ApplyHarness(new, tmp_path / str(is_open)).apply()
+        for path in ("pki/roles/web", "auth/approle/role/web"):
+            assert (await new.call("read", path)).data == (await old.call("read", path)).data
