@@ -18,9 +18,10 @@ T = TypeVar("T")
 
 _MAX_THREADS = 8
 _MAX_RETRIES = 5
+_MAX_RATE_LIMIT_RETRIES = 30  # Concurrent requests compete for a tight limit, so one can lose many times.
 _MAX_RETRY_AFTER_SECONDS = 60.0  # a request is retried after this time, even if the server asks for more
-_TRANSIENT_STATUSES = (412, 429, 502, 503, 504)
-"""Statuses worth retrying: rate limits, or a cluster that briefly has no leader. Vault's 500 is often permanent."""
+_TRANSIENT_STATUSES = (412, 502, 503, 504)
+"""Statuses of a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
 
 class HttpApi(Api):
@@ -90,20 +91,27 @@ class HttpApi(Api):
     async def _call_with_retries(self, request: Callable[[], T]) -> T:
         """Run ``request`` in the thread pool, retrying transient errors with backoff.
 
-        Nothing is retried until a first request has succeeded, so that a wrong address fails immediately.
+        Only a rate limit is retried before a first request has succeeded, so that a wrong address fails immediately.
         """
-        for failures in range(1, _MAX_RETRIES + 1):
+        failures = 0
+        while True:
             try:
                 result = await self._call_once(request)
             except ApiError as error:
-                if not self._has_succeeded or (error.status and error.status not in _TRANSIENT_STATUSES):
+                failures += 1
+                if failures > self._retries_for(error):
                     raise
-                delay_seconds = retry_delay(failures, error.retry_after, _MAX_RETRY_AFTER_SECONDS)
+                delay = retry_delay(min(failures, _MAX_RETRIES), error.retry_after, _MAX_RETRY_AFTER_SECONDS)
             else:
                 self._has_succeeded = True
                 return result
-            await asyncio.sleep(delay_seconds)
-        return await self._call_once(request)
+            await asyncio.sleep(delay)
+
+    def _retries_for(self, error: ApiError) -> int:
+        if error.status == 429:
+            return _MAX_RATE_LIMIT_RETRIES
+        is_transient = not error.status or error.status in _TRANSIENT_STATUSES
+        return _MAX_RETRIES if is_transient and self._has_succeeded else 0
 
     async def _call_once(self, request: Callable[[], T]) -> T:
         """Run ``request`` once in the thread pool, and convert client errors to the API error type (status 0: no

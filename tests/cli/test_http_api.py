@@ -1,0 +1,30 @@
+"""The retries of the client that ``apply``, ``export`` and ``operator copy`` share."""
+
+import asyncio
+from contextlib import closing
+
+import pytest
+from caveau.cli.client import Client
+from caveau.cli.client_settings import Settings
+from caveau.cli.http_api import HttpApi
+from caveau.cli.transport import parse_address
+from caveau.server.maintenance.apply.api import ApiError
+
+from .stub import StubResponse, serving
+
+
+def list_after(failures, monkeypatch):
+    monkeypatch.setattr("caveau.cli.http_api.retry_delay", lambda *_: 0)
+    responses = [*(StubResponse(status, {"errors": ["no"]}) for status in failures), StubResponse(404, {"errors": []})]
+    with serving(*responses) as stub, closing(HttpApi(Client(Settings(parse_address(stub.address))))) as api:
+        return asyncio.run(api.list("secret/empty"))
+
+
+def test_a_request_outlasts_a_tight_rate_limit(monkeypatch):
+    assert list_after([429] * 20, monkeypatch) == {}
+
+
+@pytest.mark.parametrize("failures", [[429] * 40, [503]])
+def test_the_retries_end(failures, monkeypatch):
+    with pytest.raises(ApiError):
+        list_after(failures, monkeypatch)
