@@ -86,6 +86,19 @@ def unsupported_fields(settings: Mapping[str, Any], actual: Mapping[str, Any], t
     return settings.keys() - actual.keys() - target_fields.keys()
 
 
+def extra_settings(source: Mapping[str, Any], actual: Mapping[str, Any], *schemas: Fields) -> list[str]:
+    """Return the settings that only the new server's object (``actual``) has. Servers omit some that are cleared.
+
+    A field counts only if it is writable, and not at its default, in the ``schemas`` of both servers.
+    """
+    return sorted(
+        name
+        for name in actual.keys() - source.keys() - {"name"}
+        if not _is_empty(actual[name])
+        and all(name in fields and not is_equivalent(fields[name].get("default"), actual[name]) for fields in schemas)
+    )
+
+
 def weakened_fields(data: Mapping[str, Any], actual: Mapping[str, Any]) -> set[str]:
     """Return the fields whose value as read back (``actual``) has less effect than the value that was written."""
     return {name for name, value in data.items() if name in actual and _is_weaker(name, value, actual[name])}

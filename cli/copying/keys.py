@@ -1,11 +1,12 @@
-"""Copies key material: transit keys, and the CA keys of the PKI and SSH engines."""
+"""Copies transit keys."""
 
 from __future__ import annotations
 
 import hmac
 import json
+import re
+import secrets
 from base64 import b64decode, b64encode
-from collections.abc import Mapping
 from contextlib import suppress
 from typing import Any
 
@@ -18,8 +19,8 @@ _EXPORT_SETTINGS = ("exportable", "allow_plaintext_backup")
 _HMAC_MESSAGE = b"caveau operator copy"
 _HMAC_INPUT = b64encode(_HMAC_MESSAGE).decode()
 _DIVERGED = "the key has different versions on the new server"
-_HMAC_TYPE_CODES = (10, 11)
-"""The numeric code of the HMAC key type in OpenBao and Caveau, and in Vault."""
+_COMMON_TYPES = re.compile(r"aes(128|256)-gcm96|chacha20-poly1305|ecdsa-p(256|384|521)|ed25519|rsa-(2048|3072|4096)")
+"""The key types that have the same number in the backups of all servers."""
 
 
 async def copy_transit_key(servers: ServerPair, mount: Mount, path: str) -> None:
@@ -39,6 +40,8 @@ async def copy_transit_key(servers: ServerPair, mount: Mount, path: str) -> None
     if not new or (new["latest_version"] < old["latest_version"] and not is_trimmed):
         await _restore_key(servers, mount, name, old, new)
         new = await servers.read_target(path)
+        if not await _may_be_same_key(servers, mount, name, old, new):
+            raise NotCopied("the new server has restored it as a different key. Delete it there")
     if old.get("soft_deleted") and not new.get("soft_deleted"):
         raise NotCopied("the key is soft-deleted only on the old server, and can still be used on the new one")
     if new["latest_version"] < old["latest_version"]:
@@ -95,6 +98,7 @@ async def _restore_key(servers: ServerPair, mount: Mount, name: str, old: Data, 
     ``servers.may_export``. Raises NotCopied if that is declined, or if the backup would replace an unrelated key.
     """
     path = f"{mount.path}/keys/{name}"
+    type_number = {} if _COMMON_TYPES.fullmatch(old["type"]) else {"type": await _type_number(servers, mount, old)}
     if not (backup := await _backup_from_storage(servers, mount, name)):
         if not all(old[setting] for setting in _EXPORT_SETTINGS):
             if servers.may_export is not None and not await servers.may_export(f"{servers.namespace}{path}"):
@@ -105,13 +109,29 @@ async def _restore_key(servers: ServerPair, mount: Mount, name: str, old: Data, 
     was_compared = not new or str(new["latest_version"]) in old.get("keys", {})
     if not was_compared and not _backup_has_version(backup, await _hmac_on_target(servers, mount, name)):
         raise NotCopied(_DIVERGED)
-    backup = _patch_backup(backup, **{setting: (new or old)[setting] for setting in _EXPORT_SETTINGS})
+    backup = _patch_backup(backup, **type_number, **{setting: (new or old)[setting] for setting in _EXPORT_SETTINGS})
     await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": bool(new)})
-    for type_code in _HMAC_TYPE_CODES if old["type"] == "hmac" else ():
-        if await _is_hmac(servers, path):
-            break
-        backup = _patch_backup(backup, type=type_code)
-        await servers.send(f"{mount.path}/restore/{name}", {"backup": backup, "force": True})
+
+
+async def _type_number(servers: ServerPair, mount: Mount, key: Data) -> int:
+    """Return the number that the type of ``key`` has in the new server's backups. Raises NotCopied if it has none.
+
+    A server restores a backup as whatever type it has under that number. It is therefore asked with a temporary key.
+    """
+    name = f"operator-copy-{secrets.token_hex(8)}"
+    path, size = f"{mount.path}/keys/{name}", {"key_size": key["key_size"]} if key.get("key_size") else {}
+    try:
+        await servers.new.write(path, {"type": key["type"], **size, **dict.fromkeys(_EXPORT_SETTINGS, True)})
+    except ApiError as error:
+        if error.status != 400:
+            raise
+        raise NotCopied(f"the new server does not support the key type {key['type']}") from None
+    try:
+        backup = (await servers.new.read(f"{mount.path}/backup/{name}") or {})["backup"]
+        return int(json.loads(b64decode(backup))["policy"]["type"])
+    finally:
+        await servers.new.write(f"{path}/config", {"deletion_allowed": True})
+        await servers.new.delete(path)
 
 
 async def _backup_from_storage(servers: ServerPair, mount: Mount, name: str) -> str:
@@ -126,13 +146,6 @@ async def _backup_from_storage(servers: ServerPair, mount: Mount, name: str) -> 
     return ""
 
 
-async def _is_hmac(servers: ServerPair, path: str) -> bool:
-    """Return whether the new server reads the restored key as an HMAC key. Vault returns an error if it does not."""
-    with suppress(ApiError):
-        return (await servers.read_target(path)).get("type") == "hmac"
-    return False
-
-
 def _patch_backup(backup: str, **settings: Any) -> str:
     """Return a copy of a base64 transit key backup with the given policy fields replaced."""
     key = json.loads(b64decode(backup))
@@ -144,105 +157,3 @@ def _version_fingerprint(key: Data, version: str) -> Any:
     """Return a value that identifies a key version: its public key, or its creation time."""
     info = key["keys"][version]
     return info.get("public_key") if isinstance(info, dict) else info
-
-
-async def import_pki(servers: ServerPair, mount: Mount) -> None:
-    """Copy the keys and issuers of a PKI mount. This runs first, because settings and roles refer to them."""
-    for key in await servers.list_source(f"{mount.path}/keys"):
-        with servers.record_errors(f"{mount.path}/key/{key}"):
-            private_key = (await servers.read_raw(f"{mount.storage_prefix}/config/key/{key}"))["private_key"]
-            servers.ids.add(key, await _import_pem(servers, mount, private_key, "keys"))
-    issuers = await servers.list_source(f"{mount.path}/issuers")
-    for issuer in issuers:
-        with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
-            certificate = (await servers.read_source(f"{mount.path}/issuer/{issuer}"))["certificate"]
-            servers.ids.add(issuer, await _import_pem(servers, mount, certificate, "issuers"))
-    for issuer in issuers:  # a second pass, because an issuer's chain can refer to other issuers
-        with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
-            source = await servers.read_source(f"{mount.path}/issuer/{issuer}")
-            revocation = ("revoked", "revocation_time")  # see revoke_pki
-            settings = {name: value for name, value in source.items() if not name.startswith(revocation)}
-            if not settings.get("issuer_name"):  # Vault returns an empty name, but rejects it on write
-                settings.pop("issuer_name", None)
-            await servers.write_if_changed(f"{mount.path}/issuer/{servers.ids.translate(issuer)}", settings)
-
-
-async def _import_pem(servers: ServerPair, mount: Mount, pem: str, kind: str) -> str:
-    """Import a PEM key or certificate (``kind`` is "keys" or "issuers"), and return its ID on the new server."""
-    path = f"{mount.path}/issuers/import/bundle"
-    response = await servers.new.write(path, {"pem_bundle": pem})
-    if imported := response.get(f"imported_{kind}"):
-        servers.written.append(path)
-    return str((imported or response[f"existing_{kind}"])[0])
-
-
-async def revoke_pki(servers: ServerPair, mount: Mount) -> None:
-    """Revoke on the new server the issuers and certificates that are revoked on the old one.
-
-    Issuers have their own revocation endpoint.
-    """
-    revoked_issuers = set[str]()
-    for id in await servers.list_source(f"{mount.path}/issuers"):
-        path = f"{mount.path}/issuer/{id}"
-        with servers.record_errors(path):
-            issuer, target_path = await servers.read_source(path), servers.ids.translate(path)
-            if issuer.get("revoked"):
-                revoked_issuers.add(issuer["certificate"].strip())
-                if not (await servers.read_target(target_path)).get("revoked"):
-                    await servers.send(f"{target_path}/revoke", {})
-    folder = f"{mount.path}/certs/revoked"
-    for serial in sorted({*await servers.list_source(folder)} - {*await servers.new.list(folder)}):
-        with servers.record_errors(f"{mount.path}/cert/{serial}"):
-            certificate = (await servers.read_source(f"{mount.path}/cert/{serial}"))["certificate"]
-            if certificate.strip() not in revoked_issuers:
-                await servers.send(f"{mount.path}/revoke", {"certificate": certificate})
-
-
-async def import_ssh(servers: ServerPair, mount: Mount) -> None:
-    """Copy the CA keys of an SSH mount. Vault has a single key and no issuer list, so nothing is copied from it."""
-    folder = f"{mount.path}/issuers"
-    existing = {issuer["public_key"].strip(): id for id, issuer in (await servers.new.list(folder)).items()}
-    if issuers := await servers.list_source(folder):
-        default = (await servers.read_source(f"{mount.path}/config/issuers")).get("default")
-        for id in issuers:
-            with servers.record_errors(f"{mount.path}/issuer/{id}"):
-                issuer = await servers.read_raw(f"{mount.storage_prefix}/config/issuer/{id}")
-                new_id = existing.get(issuer["public_key"].strip())
-                servers.ids.add(id, new_id or await _import_ssh_key(servers, mount, issuer, default=id == default))
-
-
-async def check_ssh_ca(servers: ServerPair, mount: Mount, path: str) -> None:
-    """Raise NotCopied if the old server has Vault's single SSH CA key, which cannot be read, and the new one has
-    none.
-    """
-    if (
-        not await servers.list_source(f"{mount.path}/issuers")
-        and not await servers.read_target(path)
-        and await servers.read_source(path)
-    ):
-        raise NotCopied("Vault does not allow reading this key. Import it, or create a new one")
-
-
-async def copy_ssh_default_issuer(servers: ServerPair, mount: Mount, path: str) -> None:
-    """Copy the default issuer setting of an SSH mount."""
-    issuers = await servers.read_source(path)
-    if issuers.get("default"):  # empty if the new server is Vault, whose single key has no ID
-        await servers.write_if_changed(path, issuers)
-
-
-async def _import_ssh_key(servers: ServerPair, mount: Mount, issuer: Mapping[str, Any], *, default: bool) -> str:
-    """Import an SSH CA key, and return the ID of its issuer, or "" on Vault, which has a single key without an ID."""
-    key = {name: issuer[name] for name in ("private_key", "public_key")}
-    try:
-        path = f"{mount.path}/issuers/import"
-        response = await servers.send(path, key | {"issuer_name": issuer["name"], "set_default": default})
-        return str(response["issuer_id"])
-    except ApiError as error:
-        if not error.is_unsupported:
-            raise
-    if not default:
-        raise NotCopied("Vault supports only one key per mount")
-    existing_key = (await servers.read_target(f"{mount.path}/config/ca")).get("public_key") or ""
-    if existing_key.strip() != key["public_key"].strip():
-        await servers.send(f"{mount.path}/config/ca", key)
-    return ""

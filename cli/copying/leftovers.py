@@ -9,7 +9,7 @@ from ...server.maintenance.apply.owned import BUILTIN_OBJECTS, list_names
 from .servers import ServerPair
 
 _SHARED_FOLDERS = (
-    "auth/token/roles", "identity/mfa/login-enforcement", "identity/oidc/assignment", "identity/oidc/client",
+    "identity/mfa/login-enforcement", "identity/oidc/assignment", "identity/oidc/client",
     "identity/oidc/key", "identity/oidc/provider", "identity/oidc/role", "identity/oidc/scope", "sys/namespaces",
     "sys/policies/acl", "sys/policies/password",
 )  # fmt: skip
@@ -20,9 +20,13 @@ _GENERATED_ENTITY_NAME = re.compile(r"entity_[0-9a-f]{8}(\.\w+)?")
 
 async def list_leftovers(servers: ServerPair, folder: str) -> None:
     """Record the objects below ``folder`` that the old server lacks."""
-    old_names = {name.lower() async for name in list_names(servers.old, folder)}
+    old_names = {name async for name in list_names(servers.old, folder)}
+    old_names = {name.lower() for old in old_names for name in (old, servers.ids.translate(old))}
+    # Some objects, such as the issuers of a PKI mount, are listed under the plural of their own folder.
+    singular, description = folder.removesuffix("s"), await servers.source_description()
+    is_plural = description.fields(f"{singular}/{{}}") and not description.fields(f"{folder}/{{}}")
     async for name in list_names(servers.new, folder):
-        path = f"{folder}/{name}"
+        path = f"{singular if is_plural else folder}/{name}"
         if name.lower() not in old_names and path not in BUILTIN_OBJECTS and not _EXPECTED.fullmatch(path):
             servers.report_leftover(path)
 

@@ -11,8 +11,15 @@ from functools import partial
 from typing import Any, Final, NamedTuple
 
 from ...server.maintenance.apply.objects import as_written, request_for
-from .keys import check_ssh_ca, copy_ssh_default_issuer, copy_transit_key, import_pki, import_ssh, revoke_pki
-from .leftovers import list_leftovers
+from .authorities import (
+    check_ssh_ca,
+    copy_pki_default_issuer,
+    copy_ssh_default_issuer,
+    import_pki,
+    import_ssh,
+    revoke_pki,
+)
+from .keys import copy_transit_key
 from .secrets import copy_kv
 from .servers import Data, Mount, NotCopied, RequestConverter, ServerPair
 
@@ -59,8 +66,6 @@ async def copy_mount(servers: ServerPair, mount: Mount, check: Callable[[str], A
     for folder in description.folders(mount.path):
         template = f"{folder.replace(mount.path, mount.kind, 1)}/{{}}"
         await servers.copy_each(partial(copy_object, template), servers.walk_source(folder))
-        with servers.record_errors(folder):
-            await list_leftovers(servers, folder)
     for path, template in settings.items():
         if template in _SETTINGS_REFERRING_TO_ROLES:
             with servers.record_errors(path):
@@ -164,7 +169,8 @@ async def _copy_with_secrets(
     stored |= stored.get("LDAP") or {}
     secrets = {name: stored.get(name) or stored.get(stored_name) for name, stored_name in write_only.names.items()}
     encoded = {name: _secret_for_api(name, value) for name, value in secrets.items() if value}
-    await servers.write_verified(path, to_request(source), write_only=encoded, to_request=to_request)
+    actual = await servers.write_verified(path, to_request(source), write_only=encoded, to_request=to_request)
+    servers.compare_back(path, source | encoded, actual)
 
 
 def _secret_for_api(name: str, secret: Any) -> Any:
@@ -232,13 +238,15 @@ _CONVERTERS: Final[dict[str, RequestConverter]] = {
 async def _copy_database(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy a database connection, with its credentials from raw storage, without verifying the connection."""
     stored = await servers.read_raw(f"{mount.storage_prefix}/config/{path.rpartition('/')[2]}")
-    await servers.write_verified(path, {
+    actual = await servers.write_verified(path, {
         "plugin_name": stored["plugin_name"],
         "allowed_roles": stored["allowed_roles"],
         "password_policy": stored.get("password_policy"),
         "root_rotation_statements": stored.get("root_credentials_rotate_statements"),
     }, write_only=stored["connection_details"] | {"verify_connection": False},
        to_request=partial(as_written, "database/config/{}"))  # fmt: skip
+    if extra := (actual.get("connection_details") or {}).keys() - stored["connection_details"].keys():
+        servers.report_leftover(f"{path}: {', '.join(sorted(extra))}")
 
 
 async def _copy_rabbitmq(servers: ServerPair, mount: Mount) -> None:
@@ -284,6 +292,7 @@ async def _copy_crl(servers: ServerPair, mount: Mount, path: str) -> None:
 
 _CUSTOM_COPIERS: Final[dict[str, Copy]] = {
     "database/config/{}": _copy_database,
+    "pki/config/issuers": copy_pki_default_issuer,
     "ssh/config/ca": check_ssh_ca,
     "ssh/config/issuers": copy_ssh_default_issuer,
     "transit/keys/{}": copy_transit_key,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Mapping
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -21,6 +21,7 @@ from .login_mfa import copy_login_mfa
 from .mounts import copy_authorities, copy_mount
 from .oidc import copy_oidc
 from .plugins import copy_plugins
+from .policy_features import reductions
 from .remaining import copy_remaining
 from .restrictions import LoginRestrictions, is_restricting, policy_rules
 from .servers import Data, Mount, NotCopied, RestrictionLost, ServerPair, differs
@@ -68,7 +69,7 @@ async def _copy_objects_with_ids(servers: ServerPair, only: Collection[str] = ()
     targets = await _read_mounts(servers.new)
     mounts = {}
     for path, entry in entries.items():
-        if _mount_type(entry) == _mount_type(targets.get(path, {})):
+        if path in targets and not _conflict(entry, targets[path]):
             servers.ids.add(entry["accessor"], targets[path]["accessor"])
             mounts[entry["accessor"]] = _to_mount(path, entry)
     servers.target_description = ApiSchema(await servers.new.openapi())
@@ -144,6 +145,18 @@ def _mount_type(mount: Data) -> str:
     return "kv" if kind == "generic" else kind  # "generic" is the legacy name
 
 
+def _conflict(mount: Data, existing: Data) -> str:
+    """Return why the new server's ``existing`` mount cannot take the contents of ``mount``, or an empty string."""
+    if _mount_type(existing) != _mount_type(mount):
+        return f"the new server has a mount of type {_mount_type(existing)} there"
+    if _mount_type(mount) == "kv" and _to_mount("", mount).version != "2" and _to_mount("", existing).version == "2":
+        return (
+            "it is KV version 1, but the new server has version 2 there, which clients read at other paths. On the new "
+            'server, move that mount away with "secrets move", or disable it if it is empty. Then copy again'
+        )
+    return ""
+
+
 def _to_mount(path: str, mount: Data) -> Mount:
     """Build a ``Mount`` from an entry of the mount table."""
     kind = f"auth/{_mount_type(mount)}" if path.startswith("auth/") else _mount_type(mount)
@@ -174,21 +187,23 @@ async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data
         await servers.verify(tune_path, config, actual, partial(servers.new.delete, enable_path))
         if not has_lockout:
             return
-    elif _mount_type(existing) != _mount_type(mount):
-        raise NotCopied(f"the new server has a mount of type {_mount_type(existing)} there")
-    settings = _to_write(mount, await servers.read_source(tune_path))
+    elif conflict := _conflict(mount, existing):
+        raise NotCopied(conflict)
+    source, actual = await servers.read_source(tune_path), await servers.read_target(tune_path)
+    settings = _to_write(mount, source)
     if _mount_type(mount) == "token":
         settings.pop("token_type", None)  # the token auth method does not allow tuning it
     if not (mount.get("config") or {}).get("default_lease_ttl"):
         settings.pop("default_lease_ttl", None)  # the server's default, which can exceed the mount's maximum
-    if has_other_settings(settings, await servers.read_target(tune_path)):
+    if has_other_settings(settings, actual):
         # User lockout settings are read and written under different names.
         lockout = {
             name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT_PREFIX)
         }
-        await servers.write_verified(
+        actual = await servers.write_verified(
             tune_path, settings, write_only={"user_lockout_config": lockout} if lockout else {}
         )
+    servers.compare_back(tune_path, source, actual)
 
 
 async def _copy_policy(servers: ServerPair, path: str) -> None:
@@ -197,6 +212,7 @@ async def _copy_policy(servers: ServerPair, path: str) -> None:
         return
     policy, existing = await servers.read_source(path), await servers.read_target(path)
     if not differs(policy, existing):
+        servers.compare_back(path, policy, existing)
         return
     # With cas_required, a write must name the current version; -1 means that the policy does not exist.
     cas = {"cas": existing.get("version", -1)} if policy.get("cas_required") or existing.get("cas_required") else {}
@@ -205,11 +221,24 @@ async def _copy_policy(servers: ServerPair, path: str) -> None:
             if not servers.allow_lost_restrictions:
                 raise RestrictionLost(["control_group"])
             servers.report(path, "it is more permissive on the new server, which does not enforce control_group")
-        await servers.write_verified(path, policy, write_only=cas)
+        servers.compare_back(path, policy, await _write_policy(servers, path, policy, cas))
     except (RestrictionLost, ApiError):
         # Omitting the policy would also widen access, for tokens whose other policies allow what it restricts.
         if is_restricting(policy) and not servers.allow_lost_restrictions:
             servers.missing_denials.append(f"{servers.namespace}{path}")
+        raise
+
+
+async def _write_policy(servers: ServerPair, path: str, policy: Data, cas: Data) -> Data:
+    """Write a policy, if necessary without the capabilities that the new server rejects, and return it as read back."""
+    try:
+        return await servers.write_verified(path, policy, write_only=cas)
+    except ApiError as error:
+        for removed, text in reductions(policy.get("policy", "")) if error.status == 400 else ():
+            with suppress(ApiError):
+                actual = await servers.write_verified(path, policy | {"policy": text}, write_only=cas)
+                servers.report(path, f"it is copied without {' and '.join(removed)}, which the new server rejects")
+                return actual
         raise
 
 

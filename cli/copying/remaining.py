@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
+from .leftovers import list_leftovers
 from .servers import NotCopied, ServerPair
 
 _SETTINGS = ("identity/oidc/config", "sys/quotas/config", "sys/rotate/config")
@@ -23,7 +24,7 @@ elsewhere."""
 async def copy_remaining(
     servers: ServerPair, only: Collection[str], mounts: Collection[str], skipped: Collection[str]
 ) -> None:
-    """Copy the global settings, and report listable objects that no earlier step has read. Call this last.
+    """Copy the global settings, and list the objects that only one of the servers has. Call this last.
 
     ``mounts`` are the mounts that were copied. If ``only`` names mounts, only those are checked and no settings are
     copied. The ``skipped`` auth methods are not checked, because setting them up by hand would lose their restrictions.
@@ -40,8 +41,12 @@ async def copy_remaining(
                 await _report_audit_devices(servers)
     prefixes = tuple(f"{mount}/" for mount in (only or [*mounts, "identity", "sys"]) if mount not in skipped)
     for path in (await servers.source_description()).listable_paths():
-        if f"{path}/".startswith(prefixes) and path not in servers.visited and not _UNREPORTED_PATHS.fullmatch(path):
-            with servers.record_errors(path):
+        if not f"{path}/".startswith(prefixes) or _UNREPORTED_PATHS.fullmatch(path):
+            continue
+        with servers.record_errors(path):
+            if not path.startswith(("identity/", "sys/")):  # See list_shared_leftovers for these.
+                await list_leftovers(servers, path)
+            if path not in servers.visited:
                 await _report_missing(servers, path)
 
 

@@ -13,6 +13,7 @@ from typing import Any, Final
 from ...server.maintenance.apply.api import ApiError
 from ..http_api import HttpApi
 from .login_mfa import ENFORCEMENTS_PATH, METHODS_PATH, supports_passkeys, two_factor_status
+from .policy_features import reductions
 from .servers import UUID, Data, Mount, NotCopied, ServerPair
 
 _COMMENT: Final = re.compile(r"^\s*(#|//).*", re.MULTILINE)
@@ -216,7 +217,8 @@ class LoginRestrictions:
         # A run for some mounts does not know the new IDs of the other mounts' objects, such as issuers.
         id_pairs = zip(re.findall(UUID, expected), re.findall(UUID, actual), strict=False)
         has_new_ids = all(wanted == id for wanted, id in id_pairs if wanted not in policy_rules(old))
-        return is_restricting(old), old_words == new_words and has_new_ids
+        is_reduced = any(text.split() == actual.split() for _, text in reductions(expected))
+        return is_restricting(old), (old_words == new_words and has_new_ids) or is_reduced
 
     async def _locked_aliases(self) -> list[str]:
         """Return the names that are locked out of the mount on the old server."""

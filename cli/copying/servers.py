@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from ...server.maintenance.apply.api import MAX_CONCURRENT_REQUESTS, ApiError
@@ -114,7 +114,7 @@ class ServerPair:
         self.visited: set[str] = set()  # paths read from the old server in this namespace
         self.problems: list[str] = []
         self.warnings: list[str] = []
-        self.leftovers: list[str] = []  # the paths of objects that only the new server has
+        self.leftovers: list[str] = []  # the objects and settings that only the new server has
         self.missing_enforcements: list[str] = []
         """Paths of MFA login enforcements that could not be copied. If there are any, no auth methods are copied."""
         self.missing_denials: list[str] = []
@@ -161,12 +161,7 @@ class ServerPair:
         Server-managed fields and the deprecated aliases of ``token_*`` fields are removed.
         """
         self.visited.add(path)
-        data = self.ids.translate_data(await Resource(self.old, path).read() or {})
-        return {
-            name: value
-            for name, value in data.items()
-            if name not in _SERVER_MANAGED_FIELDS and not (name in _DEPRECATED_TOKEN_FIELDS and f"token_{name}" in data)
-        }
+        return _own_fields(self.ids.translate_data(await Resource(self.old, path).read() or {}))
 
     async def read_target(self, path: str) -> Data:
         """Read an object from the new server, or return ``{}`` if it does not exist."""
@@ -189,19 +184,15 @@ class ServerPair:
         read_path: str = "",
         write_only: Data | None = None,
         to_request: RequestConverter = dict,
-    ) -> None:
-        """Write an object to the new server, read it back, and report the fields that the server dropped.
+    ) -> Data:
+        """Write an object to the new server, report the fields that it dropped, and return the object as read back.
 
         ``read_path`` is where to read it, if not at ``path``. ``write_only`` has extra fields that cannot be read back.
         ``to_request`` converts a read response to the form of ``data``. Raises RestrictionLost, and leaves the object
         as it was, if the server would not keep one of its restrictions.
         """
-
-        async def read() -> Data:
-            actual = await self.read_target(read_path or path)
-            return to_request(actual) if actual else {}
-
-        before, body = await read(), data | (write_only or {})
+        existing = await self.read_target(read_path or path)
+        before, body = existing and to_request(existing), data | (write_only or {})
         if target_fields := dropped.described_fields(self.target_description, path, data):
             lost = dropped.unsupported_fields(self._settings_in_effect(path, data), before, target_fields)
             restrictions = {name for name in lost if dropped.is_restriction(name, data[name])}
@@ -215,7 +206,17 @@ class ServerPair:
             else:
                 await self.new.delete(path)
 
-        await self.verify(path, data, await read(), undo)
+        actual = await self.read_target(read_path or path)
+        await self.verify(path, data, actual and to_request(actual), undo)
+        return actual
+
+    def compare_back(self, path: str, source: Data, actual: Data) -> None:
+        """List the settings that the new server's object (``actual``) has after the copy, and the ``source`` lacks."""
+        # While the mounts are copied, only the old server's description is known.
+        descriptions = [self._description, self.target_description or self._description]
+        schemas = [dropped.described_fields(description, path, source or actual) for description in descriptions]
+        if extra := dropped.extra_settings(source, _own_fields(actual), *schemas):
+            self.report_leftover(f"{path}: {', '.join(extra)}")
 
     async def verify(
         self, path: str, data: Data, actual: Data, undo: Callable[[], Awaitable[None]] | None = None
@@ -261,12 +262,16 @@ class ServerPair:
         """
         if data := await self.read_source(path):
             await self.copy_data(path, data, to_request)
+            return
+        with suppress(ApiError):  # The new server need not support what the old one does not use.
+            self.compare_back(path, {}, await self.read_target(path))
 
     async def copy_data(self, path: str, data: Data, to_request: RequestConverter) -> None:
         """Write ``data``, which was read from the old server, if the object at ``path`` is missing or differs."""
         existing = await self.read_target(path)
         if not existing or differs(to_request(data), to_request(existing)):
-            await self.write_verified(path, to_request(data), to_request=to_request)
+            existing = await self.write_verified(path, to_request(data), to_request=to_request)
+        self.compare_back(path, data, existing)
 
     async def read_raw(self, path: str) -> Data:
         """Read an entry from the old server's storage through ``sys/raw``, or return ``{}`` if it does not exist.
@@ -357,6 +362,14 @@ class ServerPair:
                     tasks.create_task(attempt(path))
         except BaseExceptionGroup as failed:
             raise failed.exceptions[0] from None
+
+
+def _own_fields(data: Data) -> Data:
+    return {
+        name: value
+        for name, value in data.items()
+        if name not in _SERVER_MANAGED_FIELDS and not (name in _DEPRECATED_TOKEN_FIELDS and f"token_{name}" in data)
+    }
 
 
 async def _require_raw_endpoint(root: HttpApi) -> None:

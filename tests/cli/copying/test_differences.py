@@ -279,3 +279,27 @@ def test_an_unreadable_enforcement_of_a_parent_is_named(connect, monkeypatch, me
     monkeypatch.setenv("VAULT_NAMESPACE", old.settings.namespace)
     assert f"the namespace {parents[0].settings.namespace} cannot be read" in copy("auth/approle").err
     assert bool(new.read("auth/approle/role/web")) == is_copied
+
+
+def test_kv_version_1_is_not_copied_into_version_2(connect):
+    old, new, copy = connect()
+    old.write("sys/mounts/kv", {"type": "kv"})
+    old.write("kv/data/app", {"data": {"a": "b"}})
+    new.write("sys/mounts/kv", {"type": "kv-v2"})
+    result = copy()
+    assert (result.code, result.err.count("/kv")) == (2, 1)
+    assert "it is KV version 1, but the new server has version 2 there" in result.err
+    assert not new.list("kv/metadata")
+
+
+def test_users_of_a_policy_with_a_denial_arrive_although_it_loses_a_capability(connect):
+    old, new, copy = connect(to_bao=True)
+    rules = f'{DENY}\npath "sys/*" {{\ncapabilities = ["read", "subscribe"]\nsubscribe_event_types = ["*"]\n}}'
+    old.write("sys/policies/acl/staff", {"policy": rules})
+    old.write("sys/auth/userpass", {"type": "userpass"})
+    old.write("auth/userpass/users/ann", {"password": "secret", "token_policies": ["staff"]})
+    result = copy()
+    assert (result.code, "staff: it is copied without subscribe" in result.err) == (2, True)
+    token = new.write("auth/userpass/login/ann", {"password": "secret"})["auth"]["client_token"]
+    access = response_data(new.write("sys/capabilities", {"token": token, "paths": ["secret/a", "sys/mounts"]}))
+    assert (access["secret/a"], access["sys/mounts"]) == (["deny"], ["read"])

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import json
 import subprocess
+from base64 import b64decode, b64encode
 
 import pytest
 from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
-from caveau.tests.support.released import V0_8, command
+from caveau.tests.support.released import V0_8, V0_9, command
 from caveau.tests.support.waiting import until
 
 from .comparison import Api, compared_with
@@ -183,3 +184,28 @@ def test_an_ldap_group_that_would_lose_a_deny_rule_stops_the_whole_auth_method(r
     staff = new.call("GET", "auth/limited/groups/staff")
     with release.fixed():
         assert not staff.ok  # A member of both groups would get only this one's policy.
+
+
+@compared_with(V0_9)
+def test_a_backup_of_an_ml_dsa_key_is_not_restored_as_a_cmac_key(release, api):
+    api.write("sys/mounts/transit", {"type": "transit"})
+    api.write("transit/keys/mac", {"type": "aes256-cmac", "exportable": True, "allow_plaintext_backup": True})
+    backup = api.call("GET", "transit/backup/mac").data["backup"]
+    assert api.call("POST", "transit/restore/same", {"backup": backup}).ok
+    # OpenBao stores the seed and the public key of mldsa-65 under the same type number.
+    signing_key = b64decode(backup).replace(b'"public_key":""', b'"public_key":"cHVibGlj"')
+    restored = api.call("POST", "transit/restore/other", {"backup": b64encode(signing_key).decode()})
+    with release.fixed():
+        assert restored.status == 400
+
+
+@compared_with(V0_9)
+def test_a_copy_still_succeeds_next_to_the_new_servers_own_ca_and_settings(release, old, new, run):
+    for api in (old, new):
+        api.write("sys/mounts/pki", {"type": "pki"})
+        api.write("pki/root/generate/internal", {"common_name": "Root", "key_type": "ec"})
+    old.write("auth/token/roles/ci", {})
+    new.write("auth/token/roles/ci", {"token_num_uses": 5})
+    result = run(release.command, new, "operator", "copy", f"-from={old.server.address}")
+    assert (result.returncode, "Success! Everything is copied." in result.stdout) == (0, True)
+    assert new.call("GET", "pki/cert/ca").data["certificate"] == old.call("GET", "pki/cert/ca").data["certificate"]
