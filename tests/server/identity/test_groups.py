@@ -123,3 +123,14 @@ async def test_deleting_leaves_nothing_behind(server):
     await server.call("delete", "identity/group/name/A")
     await server.call("delete", f"identity/entity/id/{ann}")
     assert await server.keys_stored("namespaces/root/identity/") == []
+
+
+async def test_repeating_the_members_of_a_group_changes_nothing(server):
+    ann, bob = await server.entity("ann"), await server.entity("bob")
+    low = await server.group("low", member_entity_ids=[bob])
+    members = {"member_entity_ids": [ann], "member_group_ids": [low]}
+    top = await server.group("top", **members)
+    await server.write("group/name/top", **members)
+    stored = await server.read("group/name/top")
+    assert {name: list(stored[name]) for name in members} == members
+    assert (await server.read(f"entity/id/{bob}"))["inherited_group_ids"] == [top]

@@ -116,3 +116,11 @@ def test_only_a_seal_that_cannot_renew_its_credentials_reports_an_error():
     failing = FailingSeal()
     failing.renewal_error = "the token has expired"
     assert group("a", b=failing).renewal_errors() == {"b": "the token has expired"}
+
+
+async def test_a_renamed_seal_unwraps_its_part():
+    wrapped = await group("ab").wrap(ROOT)
+    assert await SealGroup({"static": static("b")}).unwrap(wrapped) == ROOT
+    with pytest.raises(StoreError, match="but the configuration has 'kms': unreachable") as raised:
+        await SealGroup({"kms": FailingSeal()}).unwrap(wrapped)
+    assert not isinstance(raised.value, WrongSealKey)  # so the server retries

@@ -39,9 +39,9 @@ def test_verify_reports_a_token_that_a_revocation_would_miss(release, tmp_path, 
         api.write("auth/token/create", {"ttl": "1h"})
     # A lease whose token is gone is ignored, so it is no problem.
     node.replace("*/sys/lease/id/auth/*" if is_lease_lost else "*/sys/token/id/*", lambda value: None)
-    result = node.caveau("operator", "verify", f"-config={node.config_file}", str(node.data))
+    result = node.caveau("operator", "verify", f"-config={node.config_file}", str(node.database))
     if not is_lease_lost:
-        assert "Inconsistent index" not in result.stdout
+        assert "No damage was found" in result.stdout
         return
     with release.fixed():
         assert "Inconsistent index: a token lacks a lease" in result.stdout
