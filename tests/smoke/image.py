@@ -56,7 +56,9 @@ def _import_base(source: Path, root: Path, debs: Path) -> None:
     )
     mirror = _run("apt-get", "indextargets", "--format", "$(REPO_URI)", "Label: Debian").split()[:1]
     download = f'chroot "$1" apt-get install -y --download-only --no-install-recommends {wanted}'
+    # In its own namespaces, so that an interrupted run leaves no mounts for pytest's cleanup to descend into.
     _run(
+        "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
         "mmdebstrap", "--variant=minbase", "--include=python3,python3-venv,ca-certificates,netbase,tzdata",
         "--dpkgopt=force-unsafe-io", f"--customize-hook={download}",
         '--customize-hook=mkdir "$1/debs" && cp "$1"/var/cache/apt/archives/*.deb "$1/debs"', "trixie", root, *mirror,
