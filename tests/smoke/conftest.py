@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 from unittest.mock import patch
 
@@ -39,16 +40,14 @@ def own_docker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 @pytest.fixture(scope="session", params=["given"] if IMAGE else ["service", "plain", "extras"])
 def installed(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Installed]:
     form, directory = request.param, tmp_path_factory.mktemp(request.param)
-    if form == "service":
-        running = service(EXECUTABLE, directory)
-    elif IMAGE:
-        running = composed(IMAGE, SOURCE, directory)
-    else:
-        request.getfixturevalue("own_docker")
-        image.build(SOURCE, form, _extra_packages() if form == "extras" else ())
-        running = composed(form, SOURCE, directory)
-    with running as started:
-        yield started
+    with ExitStack() as stack:
+        if form == "service":
+            yield stack.enter_context(service(EXECUTABLE, directory))
+            return
+        if not IMAGE:
+            request.getfixturevalue("own_docker")
+            stack.enter_context(image.built(SOURCE, form, _extra_packages() if form == "extras" else ()))
+        yield stack.enter_context(composed(IMAGE or form, SOURCE, directory))
 
 
 @pytest.fixture

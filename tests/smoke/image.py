@@ -44,10 +44,15 @@ def offline_base(source: Path, directory: Path, packages: Sequence[str]) -> Iter
         _run("docker", "rm", "--force", container.strip())
 
 
-def build(source: Path, tag: str, packages: Sequence[str] = ()) -> None:
-    """Build the image within ``offline_base``."""
+@contextmanager
+def built(source: Path, tag: str, packages: Sequence[str]) -> Iterator[None]:
+    """Build the image within ``offline_base``. The daemon keeps a full copy of each layer in memory until the end."""
     _run("docker", "build", "--network=host", f"--build-arg=PACKAGES={' '.join(packages)}", f"--tag={tag}", source)
-    _run("docker", "image", "prune", "--force")  # The daemon keeps a full copy of each layer in memory.
+    _run("docker", "image", "prune", "--force")
+    try:
+        yield
+    finally:
+        _run("docker", "rmi", tag)
 
 
 def _import_base(source: Path, root: Path, debs: Path) -> None:

@@ -142,7 +142,7 @@ def composed(image: str, source: Path, directory: Path) -> Iterator[Installed]:
 @contextlib.contextmanager
 def service(executable: Path, directory: Path) -> Iterator[Installed]:
     """Run ``executable setup`` on a machine with systemd."""
-    with Machine(directory / "machine") as machine:
+    with Machine(directory / directory.name) as machine:  # Its name must be unique, because it names a control group.
         (password,) = re.findall(r"(?m)^Password +(\S+)$", machine.run(executable, "setup", "-yes"))
         installed = Installed(
             [*machine.enter(), "env", "-i", "HOME=/root", "sh", "-lc"],
