@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import sys
+import tempfile
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -30,7 +31,8 @@ def _extra_packages() -> list[str]:
 @pytest.fixture(scope="session")
 def own_docker(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
     with (
-        docker_daemon() as variables,
+        tempfile.TemporaryDirectory(dir="/var/tmp", ignore_cleanup_errors=True) as data,  # A build needs about 12 GB.
+        docker_daemon(Path(data)) as variables,
         patch.dict(os.environ, variables),
         image.offline_base(SOURCE, tmp_path_factory.mktemp("base"), _extra_packages()),
     ):

@@ -46,7 +46,7 @@ def offline_base(source: Path, directory: Path, packages: Sequence[str]) -> Iter
 
 @contextmanager
 def built(source: Path, tag: str, packages: Sequence[str]) -> Iterator[None]:
-    """Build the image within ``offline_base``. The daemon keeps a full copy of each layer in memory until the end."""
+    """Build the image within ``offline_base``, and remove it afterwards: each of its layers is a full copy."""
     _run("docker", "build", "--network=host", f"--build-arg=PACKAGES={' '.join(packages)}", f"--tag={tag}", source)
     _run("docker", "image", "prune", "--force")
     try:

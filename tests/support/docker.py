@@ -18,8 +18,11 @@ _START_TIMEOUT_SECONDS = 120
 
 
 @contextlib.contextmanager
-def docker_daemon() -> Iterator[dict[str, str]]:
-    """Yield the variables with which ``docker`` and ``docker compose`` use the daemon."""
+def docker_daemon(data: Path = Path("/var/lib/docker")) -> Iterator[dict[str, str]]:
+    """Yield the variables with which ``docker`` and ``docker compose`` use the daemon.
+
+    The default ``data`` directory is in memory, and only the daemon sees it.
+    """
     require("busybox", "containerd", "crun", "docker", "docker-compose", "dockerd", "tini-static")
     require_namespaces()
     with tempfile.TemporaryDirectory() as directory:
@@ -27,7 +30,8 @@ def docker_daemon() -> Iterator[dict[str, str]]:
         Path(directory, "cli-plugins/docker-compose").symlink_to(find("docker-compose"))
         variables = {"DOCKER_HOST": f"unix://{directory}/socket", "DOCKER_CONFIG": directory, "DOCKER_CONTEXT": ""}
         isolation = "unshare", "--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"
-        command, log = [*isolation, "sh", Path(__file__).with_name("dockerd.sh"), directory], Path(directory, "log")
+        command = [*isolation, "sh", Path(__file__).with_name("dockerd.sh"), directory, data]
+        log = Path(directory, "log")
         with log.open("wb") as output, subprocess.Popen(command, stdout=output, stderr=output) as daemon:
 
             def is_ready() -> bool:

@@ -1,4 +1,5 @@
 #!/bin/sh
+# Usage: dockerd.sh DIRECTORY DATA_DIRECTORY
 # Runs Docker's daemon on DIRECTORY/socket, as the first process of new mount, network and process namespaces.
 # The host's control groups and sysctls are read-only in there, so containers have no limits. See docker.py.
 set -eu
@@ -26,4 +27,4 @@ ln -s "$(command -v tini-static)" /run/bin/docker-init
 echo '{"deprecated-key-path": "/run/key.json"}' >/run/daemon.json
 PATH=/run/bin:$PATH exec tini-static -- dockerd --config-file /run/daemon.json --host "unix://$1/socket" \
     --iptables=false --ip-masq=false --storage-driver vfs --default-ulimit nofile=1024:1024 \
-    --oom-score-adjust "$(cat /proc/self/oom_score_adj)"
+    --data-root "$2" --oom-score-adjust "$(cat /proc/self/oom_score_adj)"
