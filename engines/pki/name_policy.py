@@ -20,6 +20,10 @@ _HOST_OR_GLOB = re.compile(rf"(?:{_GLOB_LABEL}\.)?{HOST_LABEL}(?:\.{HOST_LABEL})
 _LOCAL_HOSTS = ("localhost", "*.localhost", "localdomain")
 
 
+class ForbiddenAlternativeName(InvalidRequest):
+    """The role does not allow one of the subject alternative names."""
+
+
 def check(
     names: Names, role: RoleFields, domains: Sequence[str], uri_patterns: Sequence[str], display_name: str
 ) -> None:
@@ -36,10 +40,10 @@ def check(
         raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
     for host in names.hosts:
         if not is_name_allowed(host, role, domains, display_name):
-            raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
+            raise ForbiddenAlternativeName(f"subject alternate name {host} not allowed by this role")
     for email in names.emails:
         if not is_name_allowed(email, role, domains, display_name):
-            raise InvalidRequest(f"email address {email} not allowed by this role")
+            raise ForbiddenAlternativeName(f"email address {email} not allowed by this role")
     if is_compared_with_vault() and not (role.allow_any_name or role.allow_glob_domains):
         for host in (names.common_name, *names.hosts):
             # Vault ignores letter case in a bare domain, but not in the suffix of a subdomain.
@@ -147,37 +151,39 @@ def _escape_glob(pattern: str) -> str:
 
 
 def _check_ip_sans(names: Names, role: RoleFields) -> None:
-    """Raise InvalidRequest if the role does not allow one of the requested IP SANs."""
+    """Raise ForbiddenAlternativeName if the role does not allow one of the requested IP SANs."""
     if names.addresses and not role.allow_ip_sans:
-        raise InvalidRequest(
+        raise ForbiddenAlternativeName(
             f"IP Subject Alternative Names are not allowed in this role, but was provided via {names.source}"
         )
     for address in names.addresses:
         if role.allowed_ip_sans_cidr and not address_in(str(address), role.allowed_ip_sans_cidr):
-            raise InvalidRequest(f'the IP address "{address}" is not allowed in this role')
+            raise ForbiddenAlternativeName(f'the IP address "{address}" is not allowed in this role')
 
 
 def _check_uris(names: Names, patterns: Sequence[str]) -> None:
-    """Raise InvalidRequest unless every requested URI SAN matches one of the glob ``patterns``."""
+    """Raise ForbiddenAlternativeName unless every requested URI SAN matches one of the glob ``patterns``."""
     if names.uris and not patterns:
-        raise InvalidRequest(
+        raise ForbiddenAlternativeName(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {names.source}"
         )
     for uri in names.uris:
         if not any(fnmatchcase(uri, _escape_glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(
+            raise ForbiddenAlternativeName(
                 f"URI Subject Alternative Names were provided via {names.source} which are not valid for this role"
             )
 
 
 def _check_other_sans(names: Names, role: RoleFields) -> None:
-    """Raise InvalidRequest unless ``allowed_other_sans`` allows the OID and value of every otherName SAN."""
+    """Raise ForbiddenAlternativeName unless ``allowed_other_sans`` allows the OID and value of every otherName SAN."""
     if "*" in role.allowed_other_sans:
         return
     allowed = parse_other_sans(role.allowed_other_sans, "allowed_other_sans")
     for other_san in names.others:
         patterns = [rule.value for rule in allowed if rule.oid == other_san.oid]
         if not patterns:
-            raise InvalidRequest(f"other SAN OID {other_san.oid} not allowed by this role")
+            raise ForbiddenAlternativeName(f"other SAN OID {other_san.oid} not allowed by this role")
         if not any(fnmatchcase(other_san.value, _escape_glob(pattern)) for pattern in patterns):
-            raise InvalidRequest(f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role")
+            raise ForbiddenAlternativeName(
+                f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role"
+            )

@@ -127,6 +127,22 @@ async def test_role_decides_whether_csr_names_are_used(ca):
     ]
 
 
+@pytest.mark.parametrize(
+    "forbidden", [{"alt_names": "b.example.com,c.test"}, {"ip_sans": "192.0.2.1"}, {"uri_sans": "spiffe://a"}]
+)
+async def test_one_forbidden_name_makes_a_role_that_uses_the_csr_ignore_all_requested_names(ca, forbidden):
+    role = {"allowed_domains": "example.com", "allow_subdomains": True, "allow_ip_sans": False, "key_type": "any"}
+    await ca.post("roles/csr", **role)
+    params = {"csr": csr(), "alt_names": "b.example.com"} | forbidden
+    response = await ca("update", "sign/csr", **params)
+    assert names_of(certificate(response.data)) == x509.SubjectAlternativeName([x509.DNSName("leaf.example.com")])
+    assert any("all requested alternative names were ignored" in warning for warning in response.warnings)
+    await ca.post("roles/own", **role, use_csr_sans=False)
+    for path, request in (("sign/own", params), ("sign/csr", {"csr": csr(x509.DNSName("c.test"))})):
+        with pytest.raises(InvalidRequest, match="allowed"):
+            await ca.post(path, **request)
+
+
 async def test_names_missing_from_the_csr_come_from_parameters(ca):
     params = {"common_name": "a.example.com", "alt_names": "b.example.com"}
     for path in ("sign/any", "sign-verbatim"):
