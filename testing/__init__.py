@@ -4,6 +4,6 @@ This directory is shipped twice: as ``caveau.testing`` with the server, and as `
 ``pyproject.toml`` in this directory). It therefore imports nothing from the server, and runs on Python 3.9.
 """
 
-from .server import Server, UnusedFaultWarning, VaultWouldRejectWarning
+from .server import ReceivedRequest, Server, UnusedFaultWarning, VaultWouldRejectWarning
 
-__all__ = ["Server", "UnusedFaultWarning", "VaultWouldRejectWarning"]
+__all__ = ["ReceivedRequest", "Server", "UnusedFaultWarning", "VaultWouldRejectWarning"]

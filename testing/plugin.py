@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -18,6 +19,7 @@ _CONFLICTING_VARIABLES = (
 def pytest_addoption(parser: pytest.Parser) -> None:
     """Register the options for the pytest configuration file."""
     parser.addini("caveau_command", "The command that runs Caveau. The variable CAVEAU_COMMAND overrides it.")
+    parser.addini("caveau_flags", "Flags for the dev server, such as -dev-tls.", type="args")
     parser.addini(
         "caveau_seed", "JSON or YAML file that maps paths to secrets. They are loaded into the server for every test."
     )
@@ -80,6 +82,8 @@ def caveau_env(caveau: Server, monkeypatch: pytest.MonkeyPatch) -> Server:
         monkeypatch.delenv(name, raising=False)
     for name, value in caveau.environment.items():
         monkeypatch.setenv(name, value)
+    if "VAULT_CACERT" in caveau.environment and "hvac.v1" in sys.modules:  # hvac reads the variable when it is imported
+        monkeypatch.setattr(sys.modules["hvac.v1"], "VAULT_CACERT", caveau.environment["VAULT_CACERT"], raising=False)
     return caveau
 
 
@@ -93,4 +97,4 @@ def caveau_cluster(pytestconfig: pytest.Config) -> Iterator[Server]:
 def _start(config: pytest.Config, *flags: str) -> Server:
     if seed := config.getini("caveau_seed"):
         flags += (f"-dev-seed={config.rootpath / seed}",)
-    return Server(*flags, command=config.getini("caveau_command"))
+    return Server(*flags, *config.getini("caveau_flags"), command=config.getini("caveau_command"))

@@ -14,7 +14,7 @@ import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import timedelta
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import quote
 
 from .executable import find_command, installation_advice
@@ -57,6 +57,21 @@ def _warn(message: str, category: type[Warning], stacklevel: int) -> None:
         if is_error(category):
             raise
         warnings.showwarning(warning, category, __file__, 0)
+
+
+class ReceivedRequest(NamedTuple):
+    """A request as the server has received it.
+
+    ``path`` is decoded, and lacks ``/v1/``. The names of ``headers`` are in lower case. ``json`` is None unless the
+    body is JSON of at most 64 KiB. ``status`` is None if there was no response.
+    """
+
+    method: str
+    path: str
+    query: dict[str, list[str]]
+    headers: dict[str, str]
+    json: Any
+    status: int | None
 
 
 class _ErrorResponse(RuntimeError):
@@ -190,6 +205,12 @@ class Server:
         entries: list[str] = self._send("GET", "sys/dev/requests")["requests"]
         return entries
 
+    @property
+    def received(self) -> list[ReceivedRequest]:
+        """The latest requests since the last reset, with their details. Those of ``seed`` are omitted."""
+        entries = self._send("GET", "sys/dev/received")["received"]
+        return [ReceivedRequest(*(entry[name] for name in ReceivedRequest._fields)) for entry in entries]
+
     def write(self, path: str, data: Mapping[str, Any] | list[dict[str, Any]]) -> Any:
         """Send a POST request with the root token, and return the JSON response. Raises RuntimeError for an error
         status.
@@ -208,12 +229,17 @@ class Server:
         if lines:
             _warn("\n".join(lines), VaultWouldRejectWarning, stacklevel=3)
 
-    def _send(self, method: str, path: str, data: Any = None, *, is_composed: bool = True) -> Any:
+    def _send(
+        self, method: str, path: str, data: Any = None, *, is_composed: bool = True, is_seed: bool = False
+    ) -> Any:
         """Send an API request with ``self.token`` and return the decoded body. Raises RuntimeError for 4xx and 5xx.
 
-        The server does not compare a request that the fixture has composed with what Vault accepts.
+        The server does not compare a request that the fixture has composed with what Vault accepts. It injects no fault
+        into those of ``seed``.
         """
         headers = {"X-Vault-Token": self.token} | ({"X-Caveau-Composed": "true"} if is_composed else {})
+        if is_seed:
+            headers["X-Caveau-Seed"] = "true"
         host = self.address.partition("://")[2]
         connection = http.client.HTTPConnection(host, timeout=60)
         if self._ca_file:
@@ -235,16 +261,17 @@ class Server:
 
         A path without a mount returns ``data`` with a new lease for each read:
         ``{"database/creds/app": {"ttl": "1h", "max_ttl": "24h", "data": {"password": "x"}}}``. If ``data`` is a list,
-        each read returns its next item, and the last one is repeated.
+        each read returns its next item, and the last one is repeated. With ``"lease": False`` instead of ``ttl``, reads
+        return no lease. Faults do not affect this method.
         """
-        mounts = self._send("GET", "sys/mounts")["data"]
+        mounts = self._send("GET", "sys/mounts", is_seed=True)["data"]
         for path, data in secrets_.items():
             name = path.strip("/")
             mount = next((prefix for prefix in mounts if name.startswith(prefix)), "")  # mounts are never nested
-            if not mount and {"ttl", "data"} <= data.keys():
+            if not mount and "data" in data and ("ttl" in data or data.get("lease") is False):
                 mount = f"{name.partition('/')[0]}/"
                 mounts[mount] = {"type": _SEEDED_TYPE}
-                self._send("POST", f"sys/mounts/{quote(mount[:-1])}", mounts[mount])
+                self._send("POST", f"sys/mounts/{quote(mount[:-1])}", mounts[mount], is_seed=True)
             if not mount:
                 raise RuntimeError(f"no mount found for {path}: enable it first, or give ttl and data for a lease")
             if mounts[mount]["type"] == _SEEDED_TYPE:
@@ -256,7 +283,7 @@ class Server:
                         f"seed adds data/ automatically. For the API path {name}, use {corrected}", stacklevel=2
                     )
                 name, data = f"{mount}data/{name.removeprefix(mount)}", {"data": data}
-            self._send("POST", quote(name), data)
+            self._send("POST", quote(name), data, is_seed=True)
 
     def mark(self) -> None:
         """Make ``reset`` return to the current state instead of the initial one."""
@@ -346,33 +373,44 @@ class Server:
         self.write("sys/dev/advance", {"seconds": seconds})
 
     @contextlib.contextmanager
-    def failing(self, status: int = 503, path: str = "*", times: int | None = None) -> Iterator[None]:
+    def failing(
+        self, status: int = 503, path: str = "*", times: int | None = None, *,
+        method: str | Sequence[str] | None = None, body: Any = None, headers: Mapping[str, str | int] | None = None,
+    ) -> Iterator[None]:  # fmt: skip
         """Make requests fail with ``status``, or only the first ``times`` of them. ``path`` is the path of a secret as
-        for ``seed``, or an API path below ``/v1/``, and ``*`` stands for any text. If no request has matched at the
-        end of the block, an ``UnusedFaultWarning`` is issued."""
-        with self._inject_fault({"status": status, "path": path}, times):
+        for ``seed``, or an API path below ``/v1/``, and ``*`` stands for any text. ``method`` selects one HTTP method
+        or several, and POST also matches PUT. ``body`` is sent as JSON, unless it is a string. If no request has
+        matched at the end of the block, an ``UnusedFaultWarning`` is issued."""
+        response = {"status": status, "body": body, "headers": None if headers is None else dict(headers)}
+        with self._inject_fault({**response, "path": path, "method": method, "times": times}):
             yield
 
     @contextlib.contextmanager
-    def slow(self, seconds: float | str | timedelta, path: str = "*", times: int | None = None) -> Iterator[None]:
-        """Delay responses by ``seconds``. ``path`` and ``times`` are the same as for ``failing``."""
-        with self._inject_fault({"delay": seconds, "path": path}, times):
+    def slow(
+        self, seconds: float | str | timedelta, path: str = "*", times: int | None = None, *,
+        method: str | Sequence[str] | None = None,
+    ) -> Iterator[None]:  # fmt: skip
+        """Delay responses by ``seconds``. The other arguments are the same as for ``failing``."""
+        with self._inject_fault({"delay": seconds, "path": path, "method": method, "times": times}):
             yield
 
     @contextlib.contextmanager
-    def dropping(self, path: str = "*", times: int | None = None, *, processed: bool = False) -> Iterator[None]:
-        """Close the connection instead of responding. ``path`` and ``times`` are the same as for ``failing``.
+    def dropping(
+        self, path: str = "*", times: int | None = None, *, processed: bool = False,
+        method: str | Sequence[str] | None = None,
+    ) -> Iterator[None]:  # fmt: skip
+        """Close the connection instead of responding. The other arguments are the same as for ``failing``.
 
         With ``processed``, the request takes effect first, and only its response is lost.
         """
-        with self._inject_fault({"drop": "response" if processed else "request", "path": path}, times):
+        drop = "response" if processed else "request"
+        with self._inject_fault({"drop": drop, "path": path, "method": method, "times": times}):
             yield
 
     @contextlib.contextmanager
-    def _inject_fault(self, fault: dict[str, Any], times: int | None) -> Iterator[None]:
+    def _inject_fault(self, options: Mapping[str, Any]) -> Iterator[None]:
         """Inject a fault for the duration of the block. Faults can be nested, and then all apply."""
-        if times is not None:
-            fault["times"] = times
+        fault = {name: value for name, value in options.items() if value is not None}
         outer: list[Any] = [None] * self._fault_depth  # None leaves an outer fault unchanged
         self.write("sys/dev/fail", [*outer, fault])
         self._fault_depth += 1

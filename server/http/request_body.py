@@ -54,6 +54,10 @@ class RequestBody:
         """Return whether the whole body has arrived and been read."""
         return self._ended and not self._pieces
 
+    def peek(self) -> bytes:
+        """Return the buffered data without clearing it."""
+        return b"".join(self._pieces)
+
     def read_nowait(self) -> bytes:
         """Return and clear the buffered data, and resume reading if it was paused."""
         data = self._pieces[0] if len(self._pieces) == 1 else b"".join(self._pieces)

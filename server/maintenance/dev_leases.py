@@ -9,7 +9,7 @@ from ...framework import Engine, Field, InvalidRequest, Lease, Params, Request, 
 from ...framework.leases import renew, revoke
 from ...framework.records import record_class
 from ...framework.routes import delete, list_, read, update
-from ...framework.stored_record import StoredRecord
+from ...framework.stored_record import StoredRecord, later_field
 from ...framework.wire import ANY, SECONDS
 
 _PREFIX = "secret/"
@@ -23,6 +23,7 @@ class LeasedSecret(StoredRecord):
     ttl: int = 0
     max_ttl: int = 0
     renewable: bool = True
+    has_lease: bool = later_field(True, ignorable=True)
 
 
 class SecretPath(Params):
@@ -38,6 +39,7 @@ class SeedParams(SecretPath):
     ttl: Annotated[int, Field("Duration of each lease.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Time after which a lease cannot be renewed any further.", SECONDS)] = 0
     renewable: Annotated[bool, Field("If false, the leases cannot be renewed.")] = True
+    lease: Annotated[bool, Field("If false, reads return no lease, as those of a static role.")] = True
 
 
 class _LeasedSecrets(Engine):
@@ -48,7 +50,8 @@ class _LeasedSecrets(Engine):
         data, *later = secret.values
         if later:
             req.storage.put(_PREFIX + p.path, replace(secret, values=later).dump())
-        return Response(data, lease=Lease("secret", secret.ttl, secret.max_ttl, secret.renewable))
+        lease = Lease("secret", secret.ttl, secret.max_ttl, secret.renewable)
+        return Response(data, lease=lease if secret.has_lease else None)
 
     @list_("{path:path}")
     async def list_secrets(self, req: Request, p: SecretPath) -> dict[str, Any]:
@@ -78,7 +81,7 @@ class SeededCredentials(_LeasedSecrets):
         values = p.data if isinstance(p.data, list) else [p.data]
         if not (p.path and values and all(value and isinstance(value, dict) for value in values)):
             raise InvalidRequest("a leased secret needs a path, and its fields or a list of them in data")
-        req.storage.put(_PREFIX + p.path, LeasedSecret(values, p.ttl, p.max_ttl, p.renewable).dump())
+        req.storage.put(_PREFIX + p.path, LeasedSecret(values, p.ttl, p.max_ttl, p.renewable, p.lease).dump())
 
     @update("{path:path}")
     async def generate(self, req: Request, p: SecretData) -> Response:

@@ -249,7 +249,8 @@ async def _seed(core: Core, token: str, options: DevOptions) -> None:
 
 
 def _is_leased(path: str, data: Mapping[str, Any]) -> bool:
-    return path.strip("/").partition("/")[0] not in ("secret", "cubbyhole") and {"ttl", "data"} <= data.keys()
+    is_credential = "data" in data and ("ttl" in data or data.get("lease") is False)
+    return is_credential and path.strip("/").partition("/")[0] not in ("secret", "cubbyhole")
 
 
 def _save_keys(keys: DevKeys, directory: Path) -> None:

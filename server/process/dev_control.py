@@ -1,18 +1,21 @@
 """``server -dev -dev-control``: control endpoints for test suites, under ``/v1/sys/dev/``. They need the root token.
 
 - ``POST mark`` (or ``PUT``, which most clients use): save the current data as a checkpoint.
-- ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Other requests wait.
+- ``POST reset``: restore the checkpoint and unseal, so that no test affects the next. Earlier requests are ended, and
+  later ones wait.
 - ``POST save`` and ``POST restore``: set the current state aside, and return to it. The checkpoint does not change, so
   a test that starts with a reset can share the server with tests that depend on each other.
 - ``POST fail`` with ``status``, ``delay`` (seconds) or ``drop``, and a ``path`` in which ``*`` matches any text: fail,
   delay or drop matching requests, or only the first ``times`` of them. Without any, they are handled normally. In a
-  list, all objects apply and the last status wins; ``null`` keeps the fault at that position.
+  list, all objects apply and the last status wins; ``null`` keeps the fault at that position. ``method`` selects
+  requests too, and ``body`` and ``headers`` complete a ``status``. Requests with ``X-Caveau-Seed: true`` are exempt.
 - ``GET fail``: return the path of each fault, and how many requests have triggered it.
 - ``POST advance`` with ``seconds``: advance the server's clock, and expire whatever is then due.
 - ``POST unseal``: unseal the server, or all nodes of a cluster, without changing any data.
 - ``POST failover``: seal the active node of a cluster. Like ``GET active``, it returns the active node's address.
 - ``POST auth/kubernetes``, ``auth/jwt`` and ``auth/oidc``: set up a login with the built-in issuer (``DevIssuer``).
 - ``GET requests``: return the method and path of each request since the last reset.
+- ``GET received``: return those requests with their query, headers, JSON body and status, except for ``seed``'s.
 - ``POST vault-warnings``: return and clear the log lines about requests that Vault would reject.
 
 The server exits when its standard input is closed, which happens however the test suite terminates.
@@ -25,7 +28,6 @@ import hmac
 import os
 import stat
 import sys
-from collections import deque
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -48,6 +50,7 @@ from ..seal.shares import decode_share
 from .dev import DevKeys
 from .dev_faults import Fault, drop_connection, kv_secret_path
 from .dev_leniency import report
+from .dev_requests import RequestLog
 from .os_integration import print_line
 
 if TYPE_CHECKING:
@@ -58,8 +61,8 @@ _PREFIX = "/v1/sys/dev/"
 _ISSUER_PREFIX = "issuer/"
 _MAX_BODY_BYTES = 1 << 20
 _MAX_CLOCK_OFFSET_SECONDS = 100 * 365 * 86400.0
-_MAX_RECORDED_REQUESTS = 10_000
-_FINISH_SECONDS = 0.25  # a reset waits this long for in-flight requests; an event subscription never finishes
+_SEED_HEADER = "X-Caveau-Seed"
+_FINISH_SECONDS = 0.25  # a reset lets in-flight requests run this long before it ends them
 
 
 class _ParentPipe(asyncio.Protocol):
@@ -112,7 +115,7 @@ class _SavedState(NamedTuple):
     checkpoint: _Checkpoint
     sealed: bool = False
     faults: Sequence[Fault] = ()
-    requests: Sequence[str] = ()
+    requests: RequestLog | None = None
 
 
 class DevControl:
@@ -134,10 +137,10 @@ class DevControl:
         self._checkpoint = _Checkpoint({}, 0.0, b"", {})
         self._saved: _SavedState | None = None
         self._faults: list[Fault] = []
-        self._requests: deque[str] = deque(maxlen=_MAX_RECORDED_REQUESTS)
+        self._requests = RequestLog()
         self._resetting = asyncio.Lock()
         self._changing = asyncio.Lock()  # serializes failovers, unsealing, and the setup of auth methods
-        self._in_progress = 0  # requests
+        self._deadlines: set[asyncio.Timeout] = set()  # of all unfinished requests, including delayed ones
         self._idle = asyncio.Event()
 
     def ready(self, keys: DevKeys, url: str, ca_pem: str, cluster: DevCluster | None) -> None:
@@ -150,7 +153,7 @@ class DevControl:
             self._checkpoint = self._take_checkpoint()
         else:
             self._cores = [node.core for node in cluster.nodes]
-            self._requests.clear()  # the nodes' requests to join
+            self._requests = RequestLog()  # the nodes' requests to join
         for core in self._cores:
             core.seal.root_key.on_unseal_key = self._remember_unseal_key
 
@@ -171,33 +174,44 @@ class DevControl:
             path = request.raw_path.partition("?")[0]
             if path.startswith(_PREFIX):
                 return await self._handle_control_request(request, path.removeprefix(_PREFIX))
-            self._requests.append(f"{request.method} {request.raw_path.removeprefix('/v1/')}")
-            if self._faults and (faults := await self._trigger_faults(request, unquote(path.removeprefix("/v1/")))):
-                return await handle_with_faults(request, faults)
-            return await handle_normally(request)
+            async with self._resetting:  # wait for a reset instead of finding the server sealed
+                deadline = asyncio.timeout(None)
+            try:
+                async with deadline:
+                    self._deadlines.add(deadline)
+                    return await record(request, unquote(path.removeprefix("/v1/")))
+            except TimeoutError:
+                if not deadline.expired():
+                    raise
+                if request.response_started:
+                    drop_connection(request)
+                # Clients would retry after a server error or a dropped connection, and so reach the next test.
+                return HttpResponse(410, orjson.dumps({"errors": ["the test server was reset during this request"]}))
+            finally:
+                self._deadlines.discard(deadline)
+                if not self._deadlines:
+                    self._idle.set()
+
+        async def record(request: HttpRequest, api_path: str) -> HttpResponse:
+            is_seed = request.headers.get(_SEED_HEADER) == "true"
+            received = await self._requests.add(request, with_details=not is_seed)
+            faults = await self._trigger_faults(request, api_path) if self._faults and not is_seed else []
+            response = await (handle_with_faults(request, faults) if faults else inner(request))
+            received.status = response.status
+            return response
 
         async def handle_with_faults(request: HttpRequest, faults: list[Fault]) -> HttpResponse:
             await asyncio.sleep(sum(fault.delay for fault in faults))
             drops = {fault.drop for fault in faults}
             if "request" in drops:
                 drop_connection(request)
-            if statuses := [fault.status for fault in faults if fault.status]:
-                response = HttpResponse(statuses[-1], orjson.dumps({"errors": ["this failure was injected by a test"]}))
+            if failing := [fault for fault in faults if fault.status]:
+                response = HttpResponse(failing[-1].status, failing[-1].body, failing[-1].headers)
             else:
-                response = await handle_normally(request)
+                response = await inner(request)
             if "response" in drops:
                 drop_connection(request)
             return response
-
-        async def handle_normally(request: HttpRequest) -> HttpResponse:
-            async with self._resetting:  # wait for a reset instead of finding the server sealed
-                self._in_progress += 1
-            try:
-                return await inner(request)
-            finally:
-                self._in_progress -= 1
-                if not self._in_progress:
-                    self._idle.set()
 
         return handle
 
@@ -205,7 +219,7 @@ class DevControl:
         """Return the faults that affect a request, and count the request for each of them."""
         namespaces = next((core.namespaces for core in self._cores if core.namespaces is not None), None)
         secret_path = None if namespaces is None else await kv_secret_path(namespaces, request, api_path)
-        faults = [fault for fault in self._faults if fault.applies_to(api_path, secret_path)]
+        faults = [fault for fault in self._faults if fault.applies_to(request.method, api_path, secret_path)]
         for fault in faults:
             fault.triggered += 1
         return faults
@@ -241,7 +255,7 @@ class DevControl:
                 await self._restore(_SavedState(self._checkpoint))
             case "POST", ["save"]:
                 sealed = self._core.seal.sealed
-                self._saved = _SavedState(self._take_checkpoint(), sealed, tuple(self._faults), tuple(self._requests))
+                self._saved = _SavedState(self._take_checkpoint(), sealed, tuple(self._faults), self._requests.copy())
             case "POST", ["restore"]:
                 await self._restore(self._saved or _SavedState(self._checkpoint))
             case "GET", ["fail"]:
@@ -262,7 +276,9 @@ class DevControl:
             case "GET", ["active"]:
                 return {"active": self._url if self._cluster is None else (await self._cluster.active()).url}
             case "GET", ["requests"]:
-                return {"requests": list(self._requests)}
+                return {"requests": list(self._requests.lines)}
+            case "GET", ["received"]:
+                return {"received": [request.describe() for request in self._requests.received]}
             case "POST", ["vault-warnings"]:
                 return {"warnings": report.take()}
             case _:
@@ -318,14 +334,22 @@ class DevControl:
     async def _restore(self, state: _SavedState) -> None:
         """Return to a state. Requests that arrive in the meantime wait."""
         async with self._resetting:
-            self._idle.clear()
-            if self._in_progress:
-                await wait_at_most(_FINISH_SECONDS, self._idle)
+            await self._end_requests()
             self._faults = list(state.faults)
-            self._requests = deque(state.requests, maxlen=_MAX_RECORDED_REQUESTS)
+            self._requests = state.requests.copy() if state.requests else RequestLog()
             await self._reopen(state.checkpoint)
             if state.sealed:
                 await self._core.seal.seal()
+
+    async def _end_requests(self) -> None:
+        """End all unfinished requests, so that none changes the state that comes next."""
+        self._idle.clear()
+        if self._deadlines:
+            await wait_at_most(_FINISH_SECONDS, self._idle)
+        for deadline in self._deadlines:
+            if not deadline.expired():
+                deadline.reschedule(0)
+        await asyncio.sleep(0)  # The deadlines cancel their requests. One that is slow to end can no longer commit.
 
     async def _reopen(self, checkpoint: _Checkpoint) -> None:
         """Restore a checkpoint, and leave the server unsealed."""

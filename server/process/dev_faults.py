@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import json
+import re
+from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ...framework.errors import CaveauError, InvalidRequest
@@ -15,6 +18,9 @@ if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
 
 _MAX_DELAY_SECONDS = 60.0
+_FIELDS = ("path", "method", "status", "body", "headers", "delay", "drop", "times")
+_DEFAULT_BODY = {"errors": ["this failure was injected by a test"]}
+_HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
 @record_class(slots=True)
@@ -26,10 +32,15 @@ class Fault:
     delay: float  # seconds
     drop: str  # what is lost when the connection is dropped: "request" or "response"; empty to keep the connection
     times: int  # number of requests to affect; negative for no limit
+    methods: frozenset[str]  # empty for all
+    body: bytes
+    headers: Mapping[str, str]
     triggered: int = 0  # number of requests affected so far
 
-    def applies_to(self, api_path: str, secret_path: str | None) -> bool:
+    def applies_to(self, method: str, api_path: str, secret_path: str | None) -> bool:
         """Return whether a request is affected. ``secret_path`` is the result of ``kv_secret_path`` for it."""
+        if self.methods and _same_method(method) not in self.methods:
+            return False
         return self.triggered != self.times and (
             matches(api_path, [self.path])
             or (secret_path is not None and matches(secret_path.rstrip("/"), [self.path.rstrip("/")]))
@@ -43,15 +54,45 @@ class Fault:
             times, drop = int(spec.get("times", -1)), spec.get("drop", "")
         except (AttributeError, TypeError, ValueError):
             raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
-        if unknown := spec.keys() - {"path", "status", "delay", "drop", "times"}:
-            raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are path, status, delay, drop and times")
-        if status and not 400 <= status <= 599:
-            raise InvalidRequest("status must be between 400 and 599")
+        if unknown := spec.keys() - _FIELDS:
+            raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are {', '.join(_FIELDS)}")
+        has_own_response = "body" in spec or "headers" in spec
+        if has_own_response and not 200 <= status <= 599:
+            raise InvalidRequest("body and headers need a status between 200 and 599")
+        if status and not has_own_response and not 400 <= status <= 599:
+            raise InvalidRequest("status must be between 400 and 599, unless the fault has a body or headers")
         if not 0 <= delay <= _MAX_DELAY_SECONDS:
             raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
         if drop not in ("", "request", "response"):
             raise InvalidRequest('drop must be "request" or "response"')
-        return cls(path.removeprefix("/").removeprefix("v1/"), status, delay, drop, times)
+        path = path.removeprefix("/").removeprefix("v1/")
+        methods, headers = _parse_methods(spec.get("method", [])), _parse_headers(spec.get("headers", {}))
+        body = spec.get("body", _DEFAULT_BODY)
+        text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
+        return cls(path, status, delay, drop, times, methods, text.encode(), headers)
+
+
+def _same_method(method: str) -> str:
+    """The API treats PUT as POST, and each client uses only one of them."""
+    return "POST" if method == "PUT" else method
+
+
+def _parse_methods(value: Any) -> frozenset[str]:
+    methods = value if isinstance(value, list) else [value]
+    if not all(isinstance(method, str) and method.isalpha() for method in methods):
+        raise InvalidRequest("method must be an HTTP method, such as POST, or a list of them")
+    return frozenset(_same_method(method.upper()) for method in methods)
+
+
+def _parse_headers(value: Any) -> dict[str, str]:
+    if not isinstance(value, dict) or not all(isinstance(text, str | int) for text in value.values()):
+        raise InvalidRequest("headers must map names to strings")
+    headers = {name: str(text) for name, text in value.items()}
+    if not all(_HEADER_NAME.fullmatch(name) and text.isprintable() for name, text in headers.items()):
+        raise InvalidRequest("a header has a name or a control character that HTTP does not allow")
+    if any(name.lower() in ("content-length", "transfer-encoding") for name in headers):
+        raise InvalidRequest("the server sets the headers Content-Length and Transfer-Encoding itself")
+    return headers
 
 
 def _seconds(delay: Any) -> float:

@@ -122,8 +122,8 @@ class DevIssuer:
         defaults = {"iss": self._url, "iat": now, "nbf": now, "exp": now + _TOKEN_TTL_SECONDS}
         try:
             return await asyncio.to_thread(signing.sign, self._key, defaults | dict(claims))
-        except TypeError as error:  # PyJWT checks the types of some claims
-            raise InvalidRequest(f"invalid claims: {error}") from None
+        except ValueError:  # PyJWT checks the types of some claims
+            raise InvalidRequest("invalid claims: a registered claim, such as iss, has the wrong type") from None
 
     # The endpoints of the issuer, without a token
 

@@ -3,7 +3,9 @@
 import { after, afterEach } from "node:test";
 import { Server } from "./server.js";
 
-export const caveau = await Server.start(...(process.env.CAVEAU_SEED ? [`-dev-seed=${process.env.CAVEAU_SEED}`] : []));
+const { CAVEAU_SEED: seed, CAVEAU_FLAGS: flags = "" } = process.env;
+
+export const caveau = await Server.start(...(seed ? [`-dev-seed=${seed}`] : []), ...flags.split(/\s+/).filter(Boolean));
 
 afterEach((test) => caveau.reset(test.name));
 after(() => caveau.close());

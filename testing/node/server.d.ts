@@ -1,6 +1,22 @@
 type Secrets = Record<string, Record<string, unknown>>;
 type Work<T> = () => T | Promise<T>;
 type AuthOptions = { policies?: string[]; claims?: Record<string, unknown>; mount?: string };
+/** The requests that a fault affects. `POST` also matches `PUT`. */
+type Selection = { path?: string; method?: string | string[]; times?: number };
+
+/** A request as the server has received it. */
+export type ReceivedRequest = {
+  method: string;
+  /** Decoded, and without `/v1/`. */
+  path: string;
+  query: Record<string, string[]>;
+  /** The names are in lower case. */
+  headers: Record<string, string>;
+  /** The body, or null unless it is JSON of at most 64 KiB. */
+  json: any;
+  /** Null if there was no response. */
+  status: number | null;
+};
 
 /** An unsealed server with KV version 2 at `secret/`. It stops when this process exits. */
 export class Server {
@@ -21,22 +37,26 @@ export class Server {
   /**
    * Store secrets by their paths: `{"secret/shop/db": {password: "hunter2"}}`. A path without a mount returns `data`,
    * or its next item, with a new lease for each read: `{"database/creds/app": {ttl: "1h", data: {password: "x"}}}`.
+   * With `lease: false` instead of `ttl`, reads return no lease. Faults do not affect this method.
    */
   seed(secrets: Secrets): Promise<void>;
   /** Send a request with the root token. Returns the JSON response; throws for an error status. */
   request(method: string, path: string, body?: unknown): Promise<any>;
   /** Requests since the last reset, such as `GET secret/data/shop/db`. */
   requests(): Promise<string[]>;
+  /** The latest requests since the last reset, with their details. Those of `seed` are omitted. */
+  received(): Promise<ReceivedRequest[]>;
 
   /**
    * While `work` runs, fail requests for `path` with `status`, at most `times` times. `path` is the path of a secret as
    * for `seed`, or an API path, and `*` is a wildcard. If no request matches, an `UnusedFaultWarning` is emitted.
+   * `body` is sent as JSON, unless it is a string.
    */
-  failing<T>(fault: { status?: number; path?: string; times?: number }, work: Work<T>): Promise<T>;
+  failing<T>(fault: Selection & { status?: number; body?: unknown; headers?: Record<string, string | number> }, work: Work<T>): Promise<T>;
   /** While `work` runs, delay the responses for `path` by `seconds`, at most `times` times. */
-  slow<T>(fault: { seconds: number | string; path?: string; times?: number }, work: Work<T>): Promise<T>;
+  slow<T>(fault: Selection & { seconds: number | string }, work: Work<T>): Promise<T>;
   /** While `work` runs, close the connection instead of responding. With `processed`, the request takes effect first. */
-  dropping<T>(fault: { path?: string; times?: number; processed?: boolean }, work: Work<T>): Promise<T>;
+  dropping<T>(fault: Selection & { processed?: boolean }, work: Work<T>): Promise<T>;
   /** Advance the server's clock until the next reset, so that tokens and leases expire. */
   advance(seconds: number | string): Promise<void>;
   /** Respond like a sealed server until `unseal` or the next reset. */

@@ -71,18 +71,20 @@ export class Server {
   }
 
   async seed(secrets) {
-    const mounts = (await this.#send("GET", "sys/mounts")).data;
+    // The server injects no fault into these requests.
+    const send = (method, path, body) => this.#send(method, path, body, { "X-Caveau-Composed": "true", "X-Caveau-Seed": "true" });
+    const mounts = (await send("GET", "sys/mounts")).data;
     for (const [key, data] of Object.entries(secrets)) {
       const path = key.replace(/^\/+|\/+$/g, "");
       let mount = Object.keys(mounts).find((item) => path.startsWith(item));
-      if (!mount && "ttl" in data && "data" in data) {
+      if (!mount && "data" in data && ("ttl" in data || data.lease === false)) {
         mount = `${path.split("/")[0]}/`;
         mounts[mount] = { type: "dev-seeded" };
-        await this.#send("POST", encodeURI(`sys/mounts/${mount.slice(0, -1)}`), mounts[mount]);
+        await send("POST", encodeURI(`sys/mounts/${mount.slice(0, -1)}`), mounts[mount]);
       }
       if (!mount) throw new Error(`there is no mount for ${path}: enable it first, or give ttl and data for a lease`);
       if (mounts[mount].type === "dev-seeded") {
-        await this.#send("POST", encodeURI(`${mount}seed`), { ...data, path: path.slice(mount.length) });
+        await send("POST", encodeURI(`${mount}seed`), { ...data, path: path.slice(mount.length) });
         continue;
       }
       const versioned = mounts[mount].options?.version === "2";
@@ -91,16 +93,18 @@ export class Server {
       }
       const name = versioned ? `${mount}data/${path.slice(mount.length)}` : path;
       const encoded = name.split("/").map(encodeURIComponent).join("/");
-      await this.#send("POST", encoded, versioned ? { data } : data);
+      await send("POST", encoded, versioned ? { data } : data);
     }
   }
 
   requests = async () => (await this.request("GET", "sys/dev/requests")).requests;
+  received = async () => (await this.request("GET", "sys/dev/received")).received;
 
-  failing = ({ status = 503, path = "*", times }, work) => this.#faulty({ status, path, times }, work);
-  slow = ({ seconds, path = "*", times }, work) => this.#faulty({ delay: seconds, path, times }, work);
-  dropping = ({ path = "*", times, processed }, work) =>
-    this.#faulty({ drop: processed ? "response" : "request", path, times }, work);
+  failing = ({ status = 503, path = "*", times, method, body, headers }, work) =>
+    this.#faulty({ status, path, times, method, body, headers }, work);
+  slow = ({ seconds, path = "*", times, method }, work) => this.#faulty({ delay: seconds, path, times, method }, work);
+  dropping = ({ path = "*", times, method, processed }, work) =>
+    this.#faulty({ drop: processed ? "response" : "request", path, times, method }, work);
 
   // Run `work` with a fault injected. Faults can be nested; null tells the server to keep an outer fault unchanged.
   async #faulty(fault, work) {

@@ -145,4 +145,4 @@ def test_scenarios_have_at_most_ten_lines():
 @pytest.mark.slow
 def test_the_scenarios_for_node(example):
     status, output = example(["node", "--test", "--test-reporter=tap", "scenarios.test.mjs", "env.test.mjs"], "")
-    assert (status, "# pass 8" in output) == (0, True), output
+    assert (status, "# pass 11" in output) == (0, True), output

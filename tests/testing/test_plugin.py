@@ -144,7 +144,7 @@ def test_a_filter_that_names_the_warning_makes_an_unused_fault_an_error(caveau):
 
 
 def test_failure_with_an_unknown_field_is_rejected(caveau):
-    with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, status, delay, drop and times"):
+    with pytest.raises(RuntimeError, match="unknown field code: valid fields are path, method, status, body"):
         caveau.write("sys/dev/fail", {"code": 503})
 
 

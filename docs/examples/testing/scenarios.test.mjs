@@ -26,6 +26,28 @@ test("a write whose response is lost", async () => {
   await caveau.request("GET", "secret/data/order");
 });
 
+test("a rate limit for writes", async () => {
+  await caveau.failing({ status: 429, method: "POST", headers: { "Retry-After": "1" }, body: { errors: ["too many writes"] } }, async () => {
+    await caveau.seed({ "secret/order": { id: "7" } });
+    await caveau.request("GET", "secret/data/order");
+    const response = await fetch(`${caveau.address}/v1/secret/data/order`, { method: "POST" });
+    assert.deepEqual([response.status, response.headers.get("Retry-After")], [429, "1"]);
+    assert.deepEqual(await response.json(), { errors: ["too many writes"] });
+  });
+});
+
+test("a write uses check-and-set", async () => {
+  await caveau.request("POST", "secret/data/order", { data: { id: "7" }, options: { cas: 0 } });
+  const write = (await caveau.received()).at(-1);
+  assert.deepEqual([write.method, write.path, write.status], ["POST", "secret/data/order", 200]);
+  assert.deepEqual(write.json.options, { cas: 0 });
+});
+
+test("a static role has no lease", async () => {
+  await caveau.seed({ "database/static-creds/shop": { lease: false, data: { password: "hunter2" } } });
+  assert.equal((await caveau.request("GET", "database/static-creds/shop")).lease_id, "");
+});
+
 test("Kubernetes login", async () => {
   const jwt = await caveau.kubernetesAuth("shop", { namespace: "prod", serviceAccount: "web" });
   const { auth } = await caveau.request("POST", "auth/kubernetes/login", { role: "shop", jwt });
