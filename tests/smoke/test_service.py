@@ -12,7 +12,7 @@ from caveau.tests.support.peers import caveau_server
 from .conftest import EXECUTABLE
 from .installed import Installed, service
 
-pytestmark = [pytest.mark.long, pytest.mark.peer]
+pytestmark = [pytest.mark.long, pytest.mark.peer, pytest.mark.timeout(3600)]
 
 MANUAL = (ROOT / "docs/seal.md").read_text()
 KEY_FILE, CONFIG = "/etc/caveau/unseal.key", "/etc/caveau/caveau.hcl"
