@@ -150,6 +150,13 @@ class System(Protocol):
         """Revoke the OIDC refresh tokens and pending logins of the user with this alias name, in the transaction of
         ``req``. Call this when the user is deleted or gets a new password."""
 
+    async def report_unconfirmed(self, path: str, internal: Mapping[str, Any], reason: str) -> None:
+        """List a credential as abandoned, because it may still be valid in a system that the mount no longer reaches.
+
+        ``path`` is the ID of its lease, or the full path of its role. Of ``internal``, only fields that name an account
+        are shown, such as ``username``. ``reason`` is a clause such as "the mount now uses another server".
+        """
+
     def intend(self, kind: str, details: Mapping[str, Any]) -> AbstractAsyncContextManager[Intent]:
         """Record an intent like ``Request.intend``, for external work that no request has started:
 

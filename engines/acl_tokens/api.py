@@ -37,7 +37,7 @@ class AclApi:
     """
 
     def __init__(self, service: str, url: str, token: str, tls: SSLContext | None = None) -> None:
-        self._service, self._url = service, url
+        self._service, self.url = service, url
         self._headers = {"Accept": "application/json", f"X-{service}-Token": token}
         self._client = HttpClient(tls or "")
 
@@ -56,6 +56,19 @@ class AclApi:
             # Consul returns the same error if the token that authenticates this request is unknown.
             if not _TOKEN_NOT_FOUND.search(str(error)) or not await self.is_token_valid():
                 raise
+
+    async def has_token(self, accessor: str, scope: Mapping[str, str] = NOTHING) -> bool:
+        """Return whether the server confirms that a token exists. Raises ApiError."""
+        try:
+            return bool(await self.request("GET", f"acl/token/{quote(accessor, safe='')}", place=scope))
+        except ApiError as error:
+            if error.upstream_status not in (_FORBIDDEN, _NOT_FOUND) or not await self.is_token_valid():
+                raise
+            return False
+
+    async def has_legacy_token(self, secret: str) -> bool:
+        """Return whether a legacy Consul token exists. Raises ApiError."""
+        return bool(await self.request("GET", f"acl/info/{quote(secret, safe='')}"))
 
     async def create_legacy_token(self, secret: str, name: str, rules: str) -> None:
         """Create a legacy Consul token with inline rules. Raises ApiError; Consul 1.11 and later reject this."""
@@ -98,7 +111,7 @@ class AclApi:
         The request is retried only if it was rate limited. Raises RequestRejected if it definitely had no effect, and
         ApiError for other failures.
         """
-        url = f"{self._url}/v1/{path}" + (f"?{urlencode(place)}" if place else "")
+        url = f"{self.url}/v1/{path}" + (f"?{urlencode(place)}" if place else "")
         raw = None if body is None else orjson.dumps(body)
         try:
             response = await self._client.request(

@@ -13,6 +13,7 @@ from ...framework.formats.base64text import decode
 from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRINGS, Wire
+from ..issuing_server import report_if_elsewhere, with_server
 from ..stored_roles import RoleName
 from .access import Access, build_base_url
 from .tokens import TokenRoutes
@@ -188,7 +189,8 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
             with self.track_rejection(secret):
                 await req.intend("legacy", internal)
                 await server.create_legacy_token(secret, description, decode(role.policy).decode())
-            return Response(data={"token": secret}, lease=Lease("legacy", role.ttl, role.max_ttl, internal=internal))
+            lease = Lease("legacy", role.ttl, role.max_ttl, internal=internal)
+            return Response(data={"token": secret}, lease=with_server(lease, server.url))
         accessor = str(uuid4())
         internal = {"accessor": accessor, "role": name, "place": role.scope}
         with self.track_rejection(accessor):
@@ -201,7 +203,8 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
             "consul_namespace": token.get("Namespace", ""),
             "partition": token.get("Partition", ""),
         }
-        return Response(data=data, lease=Lease("token", role.ttl, role.max_ttl, internal=internal))
+        lease = Lease("token", role.ttl, role.max_ttl, internal=internal)
+        return Response(data=data, lease=with_server(lease, server.url))
 
     @renew("legacy")
     @renew("token")
@@ -219,13 +222,18 @@ class Consul(TokenRoutes[ConsulAccess, Role]):
         if scope is None:  # A migrated lease: the old server did not store the scope.
             role = await self.role(req.storage, lease.internal["role"])
             scope = role.scope if role else {}
-        await (await self.get_client()).delete_token(accessor, scope)
+        server = await self.get_client()
+        await report_if_elsewhere(self.system, req, lease, server.url, lambda: server.has_token(accessor, scope))
+        await server.delete_token(accessor, scope)
 
     @revoke("legacy", external=True)
     async def delete_legacy_token(self, req: Request, lease: Lease) -> None:
         """Delete the legacy Consul token (one with inline rules) of a lease."""
-        if not self.pop_rejection(lease.internal["token"]):
-            await (await self.get_client()).delete_legacy_token(lease.internal["token"])
+        secret = lease.internal["token"]
+        if not self.pop_rejection(secret):
+            server = await self.get_client()
+            await report_if_elsewhere(self.system, req, lease, server.url, lambda: server.has_legacy_token(secret))
+            await server.delete_legacy_token(secret)
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert a token lease migrated from Vault to a lease kind (``token`` or ``legacy``) and its internal data.

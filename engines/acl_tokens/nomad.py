@@ -29,6 +29,7 @@ from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SECONDS
+from ..issuing_server import report_if_elsewhere, with_server
 from ..name_templates import shorten_name
 from ..stored_roles import RoleName
 from .access import Access, build_base_url
@@ -186,15 +187,10 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
                 {"Name": token_name, "Type": role.type, "Policies": role.policies, "Global": role.global_}
             )
         lease_config = await self.system.transact(self.load_lease_config) or LeaseConfig()
-        return Response(
-            data={"secret_id": token["SecretID"], "accessor_id": token["AccessorID"]},
-            lease=Lease(
-                "token",
-                lease_config.ttl,
-                lease_config.max_ttl,
-                internal={"accessor": token["AccessorID"], "role": name},
-            ),
-        )
+        internal = {"accessor": token["AccessorID"], "role": name}
+        lease = Lease("token", lease_config.ttl, lease_config.max_ttl, internal=internal)
+        data = {"secret_id": token["SecretID"], "accessor_id": token["AccessorID"]}
+        return Response(data=data, lease=with_server(lease, server.url))
 
     @renew("token")
     async def renew_token(self, req: Request, lease: Lease, increment: int) -> Lease:
@@ -207,7 +203,9 @@ class Nomad(TokenRoutes[NomadAccess, Role]):
     @revoke("token", external=True)
     async def delete_token(self, req: Request, lease: Lease) -> None:
         """Delete the Nomad token of a lease."""
-        await (await self.get_client()).delete_token(lease.internal["accessor"])
+        server, accessor = await self.get_client(), lease.internal["accessor"]
+        await report_if_elsewhere(self.system, req, lease, server.url, lambda: server.has_token(accessor))
+        await server.delete_token(accessor)
 
     @recover("token")
     async def delete_orphaned_token(self, req: Request, intent: Intent) -> None:

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...framework import Lease, Request, revoke
+from ..issuing_server import report_if_elsewhere
 from .config import ConfigRoutes
 from .principals import Principals
 from .role import Role
@@ -53,4 +54,14 @@ class PrincipalLifecycle(ConfigRoutes):
     @revoke("service_principal", external=True)
     async def delete_principal(self, req: Request, lease: Lease) -> None:
         """Delete the service principal of a revoked lease or a failed request."""
+        await self.report_other_tenant(req, lease)
         await self.delete_recorded_principal(lease.internal)
+
+    async def report_other_tenant(self, req: Request, lease: Lease) -> None:
+        """Report the credential of a lease if the mount now manages a tenant that lacks its application."""
+        azure = await self.azure()
+
+        async def exists() -> bool:
+            return await Principals(azure).applications.get(lease.internal["application"]) is not None
+
+        await report_if_elsewhere(self.system, req, lease, azure.access.tenant_id, exists)

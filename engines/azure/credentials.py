@@ -15,6 +15,7 @@ from ...framework import Field, Lease, Params, Request, Response, read, renew, r
 from ...framework.errors import InvalidRequest
 from ...framework.wire import LOWER_NAME
 from ..failures import notify_on_failure
+from ..issuing_server import with_server
 from .role import Metadata, Role
 from .roles import AzureRoles
 
@@ -47,6 +48,7 @@ class CredentialRoutes(AzureRoles):
         if role is None:
             raise InvalidRequest(f"role '{p.role}' does not exist")
         await self.reject_root_application(role.client_id)  # config may have changed
+        tenant = (await self.azure()).access.tenant_id
         lease = Lease("secret" if role.shared_application else "service_principal", role.ttl, role.effective_max_ttl)
         expires_at = self.clock.time() + self.system.lease_ttl(lease, _UNLIMITED_SECONDS) + _CLOCK_SKEW_SECONDS
         record, secret = await (self._new_secret if role.shared_application else self._new_principal)(
@@ -55,7 +57,8 @@ class CredentialRoutes(AzureRoles):
         data: dict[str, Any] = {"client_id": record["client_id"], "client_secret": secret.text}
         if metadata := {**p.metadata, **role.metadata}:
             data["metadata"] = metadata
-        return Response(data=data, lease=replace(lease, internal={**record, "role": p.role, "ends": expires_at}))
+        lease = replace(lease, internal={**record, "role": p.role, "ends": expires_at})
+        return Response(data=data, lease=with_server(lease, tenant))
 
     async def _new_principal(self, req: Request, role: Role, expires_at: float) -> tuple[dict[str, Any], Secret]:
         """Create a service principal with a secret. Returns the lease's internal data and the secret."""
@@ -89,6 +92,7 @@ class CredentialRoutes(AzureRoles):
     @revoke("secret", external=True)
     async def remove_secret(self, req: Request, lease: Lease) -> None:
         """Remove the secret of a revoked lease or a failed operation from its application."""
+        await self.report_other_tenant(req, lease)
         applications, record = (await self.principals()).applications, lease.internal
         if "key_id" in record:
             await applications.remove_secret(record["application"], record["key_id"])

@@ -14,6 +14,7 @@ from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
 from ...framework.wire import SECONDS, format_duration
 from ..failures import notify_on_failure
+from ..issuing_server import report_if_elsewhere, with_server
 from . import manifests
 from .config import ConfigRoutes
 from .manifests import Manifest
@@ -73,11 +74,12 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
             warnings.append(f"the API server limits the lifetime of tokens to {format_duration(granted)}")
         elif granted > ttl and not created:
             warnings.append(f"the token remains valid for {format_duration(granted)}, the minimum of Kubernetes")
+        lease = Lease("creds", min(ttl, granted), role.token_max_ttl, renewable=False, internal={"objects": created})
         return Response(
             data={
                 "service_account_name": account, "service_account_namespace": namespace, "service_account_token": token,
             },
-            lease=Lease("creds", min(ttl, granted), role.token_max_ttl, renewable=False, internal={"objects": created}),
+            lease=with_server(lease, server.cluster.url),
             warnings=warnings,
         )  # fmt: skip
 
@@ -125,15 +127,21 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
         """Delete the objects of a lease or, after a failed request, the object that owns the others."""
         if lease.internal["objects"]:
             server = await self.api_server()
-            errors = []
+            errors, deleted = [], []
             for path in lease.internal["objects"]:  # Deleting any of them ends the access, so all are tried.
                 try:
                     await server.request("DELETE", path)
+                    deleted.append(path)
                 except ApiError as error:
                     if not _is_already_deleted(error):
                         errors.append(error)
             if errors:
                 raise errors[0]
+
+            async def existed() -> bool:  # The mount's account needs no permission to read the objects.
+                return bool(deleted)
+
+            await report_if_elsewhere(self.system, req, lease, server.cluster.url, existed)
 
 
 def _is_already_deleted(error: ApiError) -> bool:

@@ -8,6 +8,7 @@ from ...framework import Lease, Request, Response, read, renew, revoke
 from ...framework.errors import InvalidRequest
 from .. import passwords
 from ..failures import notify_on_failure
+from ..issuing_server import report_if_elsewhere, with_server
 from ..name_templates import render
 from ..stored_roles import RoleName
 from .config import PASSWORD_LENGTH, ConfigRoutes, LeaseConfig
@@ -41,6 +42,7 @@ class CredentialRoutes(ConfigRoutes, RabbitmqRoles):
                 await self._check_username_unused(username)
             await req.intend("creds", lease.internal)
             await self.run_as_root(lambda root: self.rabbitmq.create_user(root, username, password, role))
+        lease = with_server(lease, connection.connection_uri)
         return Response(data={"username": username, "password": password}, lease=lease)
 
     async def _check_username_unused(self, username: str) -> None:
@@ -63,4 +65,10 @@ class CredentialRoutes(ConfigRoutes, RabbitmqRoles):
     @revoke("creds", external=True)
     async def remove_user(self, req: Request, lease: Lease) -> None:
         """Delete the user of a lease, which also closes its connections."""
-        await self.run_as_root(lambda root: self.rabbitmq.delete_user(root, lease.internal["username"]))
+        username, connection = lease.internal["username"], await self.require_connection()
+
+        async def exists() -> bool:
+            return await self.run_as_root(lambda root: self.rabbitmq.user_exists(root, username))
+
+        await report_if_elsewhere(self.system, req, lease, connection.connection_uri, exists)
+        await self.run_as_root(lambda root: self.rabbitmq.delete_user(root, username))

@@ -22,6 +22,7 @@ from ...framework.stored_record import stored_fields
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
+from ..access.leases.abandoned import abandon_credential
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.policy.templating import render
 from ..access.requests.request import CoreRequest
@@ -230,6 +231,9 @@ class MountSystem:
 
         if isinstance(req, CoreRequest):  # otherwise the server itself calls the engine, as during a migration
             await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_OVERWRITTEN, name)
+
+    async def report_unconfirmed(self, path: str, internal: Mapping[str, Any], reason: str) -> None:
+        await abandon_credential(self._tenant.store, self._tenant.namespace, path, internal, reason)
 
     @contextlib.asynccontextmanager
     async def intend(self, kind: str, details: Mapping[str, Any]) -> AsyncIterator[Intent]:

@@ -146,6 +146,10 @@ class FakeAclServer(AclServer):
         accessor = path.removeprefix("/v1/acl/token/")
         if method == "DELETE" and accessor != path:
             return self.delete(accessor, query)
+        if method == "GET" and accessor != path:
+            if accessor not in self.stored:
+                raise ApiError(*((403, "ACL not found") if self.service == "Consul" else (404, "ACL token not found")))
+            return self.stored[accessor]
         raise ApiError(404, f"Invalid URL path: not a recognized HTTP API endpoint: {path}")
 
     def add(self, token: dict[str, Any]) -> dict[str, Any]:
@@ -198,6 +202,8 @@ class FakeConsul(FakeAclServer):
             raise ApiError(403, "Permission denied: token lacks permission 'acl:write'")
 
     def handle(self, method: str, path: str, query: dict[str, list[str]], secret: str, body: Any) -> Any:
+        if self.old and path.startswith("/v1/acl/info/"):
+            return [{"ID": id_} for id_ in self.stored if id_ == path.rpartition("/")[2]]
         if path.startswith(("/v1/acl/create", "/v1/acl/destroy/")):
             if not self.old:
                 raise ApiError(410, f"Endpoint {path} for the legacy ACL system was removed in Consul 1.11.")

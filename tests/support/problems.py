@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from caveau.tests.support.waiting import eventually
 
 
@@ -16,3 +18,9 @@ async def appears(node, kind: str, text: str = ""):
 
 async def clears(node, kind: str, text: str = "") -> None:
     await eventually(lambda: not _matching(node, kind, text), problem=node.problems.current)
+
+
+async def abandoned_leases(server: Any) -> list[str]:
+    """Return the IDs of the leases whose credentials an in-process server lists as abandoned."""
+    response = await server.call("read", "sys/problems/abandoned-credentials")
+    return [entry["lease_id"] for entry in response.data["credentials"]]

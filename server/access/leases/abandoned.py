@@ -7,7 +7,7 @@ outside all namespaces, until the owner dismisses the problem.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -34,13 +34,24 @@ def abandoned_key(namespace: Namespace, lease_id: str) -> str:
 
 def abandoned_record(namespace: Namespace, lease: LeaseEntry, reason: str) -> bytes:
     """Return the entry for a lease. ``reason`` is a clause such as "its namespace was deleted"."""
-    return orjson.dumps({"lease_id": namespace.path + lease.id, "name": _account_name(lease), "reason": reason})
+    return orjson.dumps(
+        {"lease_id": namespace.path + lease.id, "name": _account_name(lease.internal), "reason": reason}
+    )
 
 
 async def abandon_unfinished_work(store: Store, namespace: Namespace, id_: str, path: str, reason: str) -> None:
     """List work at the path of a removed mount, which may have created credentials that never got a lease."""
     record = {"lease_id": namespace.path + path, "name": "unfinished work", "reason": reason}
     await store.change({abandoned_key(namespace, id_): orjson.dumps(record)})
+    await report_abandoned(store)
+
+
+async def abandon_credential(
+    store: Store, namespace: Namespace, path: str, internal: Mapping[str, Any], reason: str
+) -> None:
+    """List the credential of a lease or role whose revocation the other system has not confirmed."""
+    record = {"lease_id": namespace.path + path, "name": _account_name(internal), "reason": reason}
+    await store.change({abandoned_key(namespace, _checksum([path, record["name"]])): orjson.dumps(record)})
     await report_abandoned(store)
 
 
@@ -54,9 +65,9 @@ async def abandon_leftovers(store: Store, namespace: Namespace, point: str, reas
             await report_abandoned(store)
 
 
-def _account_name(lease: LeaseEntry) -> str:
-    template_fields = lease.internal.get("fields")  # of LDAP
-    fields = {**lease.internal, **(template_fields if isinstance(template_fields, dict) else {})}
+def _account_name(internal: Mapping[str, Any]) -> str:
+    template_fields = internal.get("fields")  # of LDAP
+    fields = {**internal, **(template_fields if isinstance(template_fields, dict) else {})}
     names = [fields[name] for name in _NAME_FIELDS if fields.get(name)]
     return " ".join(" ".join(map(str, name)) if isinstance(name, list) else str(name) for name in names)
 

@@ -10,6 +10,7 @@ from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.engines.acl_tokens.conftest import start_harness
 from caveau.tests.support.acl_servers import ApiError
 from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import abandoned_leases
 
 RULES = base64.b64encode(b'key "shop/" { policy = "read" }').decode()
 
@@ -237,3 +238,31 @@ async def test_recent_versions_report_a_missing_token_with_404(configured):
     configured.peer.stored.clear()
     with pytest.raises(CaveauError, match="Cannot find token to delete"):
         await configured.revoke(live)
+
+
+async def test_a_token_that_is_unknown_at_a_new_address_is_listed(any_consul):
+    async with start_harness(any_consul) as consul:
+        await consul("update", "config/access", address=any_consul.address, token=any_consul.token)
+        await consul("update", "roles/web", consul_policies="global-management")
+        known, unknown = [await consul.call("read", "creds/web") for _ in range(2)]
+        await asyncio.to_thread(any_consul.request, "DELETE", f"acl/token/{unknown.data['accessor']}")
+        address = any_consul.address.replace("127.0.0.1", "localhost")
+        await consul("update", "config/access", address=address, token=any_consul.token)
+        for response in (known, unknown):
+            await consul.revoke(response)
+        assert known.data["accessor"] not in await consul.tokens()
+        assert await abandoned_leases(consul.server) == [unknown.lease_id]
+
+
+async def test_a_legacy_token_that_is_unknown_at_a_new_address_is_listed(configured):
+    peer = configured.peer
+    peer.old = True
+    await configured("update", "roles/old", policy=RULES)
+    known, unknown = [await configured.call("read", "creds/old") for _ in range(2)]
+    del peer.stored[unknown.data["token"]]
+    await configured(
+        "update", "config/access", address=peer.address.replace("127.0.0.1", "localhost"), token=peer.token
+    )
+    for response in (known, unknown):
+        await configured.revoke(response)
+    assert await abandoned_leases(configured.server) == [unknown.lease_id]

@@ -12,6 +12,7 @@ from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.engines.acl_tokens.conftest import start_harness
 from caveau.tests.support.acl_servers import ApiError
 from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import abandoned_leases
 
 
 @pytest.fixture
@@ -210,3 +211,17 @@ async def test_unreachable_nomad_does_not_block_forced_unmount(configured):
         await configured.server.call("delete", "sys/mounts/nomad")
     await configured.server.call("update", "sys/leases/revoke-force/nomad")
     await configured.server.call("delete", "sys/mounts/nomad")
+
+
+async def test_a_token_that_is_unknown_at_a_new_address_is_listed(any_nomad):
+    async with start_harness(any_nomad) as nomad:
+        await nomad("update", "config/access", address=any_nomad.address, token=any_nomad.token)
+        await nomad("update", "role/web", policies="readonly")
+        known, unknown = [await nomad.call("read", "creds/web") for _ in range(2)]
+        await asyncio.to_thread(any_nomad.request, "DELETE", f"acl/token/{unknown.data['accessor_id']}")
+        address = any_nomad.address.replace("127.0.0.1", "localhost")
+        await nomad("update", "config/access", address=address, token=any_nomad.token)
+        for response in (known, unknown):
+            await nomad.revoke(response)
+        assert known.data["accessor_id"] not in await nomad.tokens()
+        assert await abandoned_leases(nomad.server) == [unknown.lease_id]

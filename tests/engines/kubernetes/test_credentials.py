@@ -7,10 +7,12 @@ import asyncio
 import jwt
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.tests.auth.kubernetes_api import kubernetes_api
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.engines.kubernetes.conftest import CREATOR
+from caveau.tests.engines.kubernetes.conftest import CREATOR, populate
 from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import abandoned_leases
 
 RULES = """
 rules:
@@ -272,3 +274,17 @@ async def test_a_404_that_names_no_object_is_not_a_deletion(server, api, proxy):
     await server.call("update", "kubernetes/config", {"kubernetes_host": api.address})
     await revoke(server, response)
     assert created_objects(api) == {}
+
+
+@pytest.fixture
+def other_cluster():
+    with kubernetes_api() as other:
+        token = populate(other).token("caveau", "caveau")
+        yield {"kubernetes_host": other.address, "kubernetes_ca_cert": other.ca, "service_account_jwt": token}
+
+
+async def test_an_account_in_another_cluster_is_listed(server, other_cluster):
+    response = await create(server, BOUND)
+    await server.call("update", "kubernetes/config", other_cluster)
+    await revoke(server, response)
+    assert await abandoned_leases(server) == [response.lease_id]

@@ -8,6 +8,7 @@ from urllib.parse import quote
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.support.peers import REFUSING_ADDRESS
+from caveau.tests.support.problems import abandoned_leases
 
 
 async def test_user_has_the_permissions_of_its_role(broker):
@@ -123,3 +124,13 @@ async def test_an_unknown_role_and_a_missing_connection_are_named(broker):
     await broker.server.call("update", "other/roles/web", {"tags": "management"})
     with pytest.raises(InvalidRequest, match="write config/connection first"):
         await broker.server.call("read", "other/creds/web")
+
+
+async def test_a_user_that_is_unknown_at_a_new_address_is_listed(broker):
+    known, unknown = [await broker.server.call("read", "rabbitmq/creds/web") for _ in range(2)]
+    await broker.ask("DELETE", f"users/{unknown.data['username']}")
+    uri = broker.node.uri.replace("127.0.0.1", "localhost")
+    await broker("update", "config/connection", broker.settings, connection_uri=uri)
+    await broker.server.call("update", "sys/leases/revoke-prefix/rabbitmq", {"sync": True})
+    assert not await broker.login(known.data)
+    assert await abandoned_leases(broker.server) == [unknown.lease_id]

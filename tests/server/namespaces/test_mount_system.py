@@ -72,3 +72,9 @@ async def test_an_internal_token_has_root_access_until_it_expires(server):
 async def test_the_quota_of_a_deleted_namespace_counts_no_leases(server):
     await server.token(["default"], ttl="1h")
     assert server.core.namespaces.lease_count(LeaseCount(name="q", namespace="deleted/")) == 0
+
+
+async def test_an_unconfirmed_revocation_is_listed_without_its_secrets(server, system):
+    await system.report_unconfirmed("kv-v1/creds/a", {"username": "ann", "token": "secret"}, "it has moved")
+    listed = (await server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
+    assert listed == [{"lease_id": "kv-v1/creds/a", "name": "ann", "reason": "it has moved"}]
