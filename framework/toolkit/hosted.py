@@ -9,13 +9,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..adoption import NewMount, OldMount
-from ..engine import Engine
 from ..storage import ReadView, View
+from .unfinished_work import LeavesUnfinishedWork
 
 WAL_PREFIX = "wal/"
 
 
-class HostedEngine(Engine):
+class HostedEngine(LeavesUnfinishedWork):
+    finished_when = "the plugin {type} had rolled it back"
+
     async def resume(self, storage: View) -> None:
         """Called instead of ``setup`` after an unseal. If it raises an error, the mount is out of service."""
         await self.setup(storage)
@@ -32,11 +34,13 @@ class HostedEngine(Engine):
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"internal": internal}
 
+    @property
+    def running_sha256(self) -> str:
+        """The checksum of the binary that was started last, or "" if it is unknown."""
+        return ""
+
     def reload(self) -> None:
         """Called before a new instance replaces this one, when an administrator reloads the plugin."""
-
-    async def retire(self) -> None:
-        """Called before ``cleanup`` when the mount is removed, after its leases were revoked."""
 
     async def has_unfinished_work(self, storage: ReadView) -> bool:
         """Return whether the plugin's write-ahead log has entries. This works even if the plugin does not run."""

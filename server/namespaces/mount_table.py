@@ -15,6 +15,7 @@ from ...framework.problems import Job, Problems
 from ...framework.storage import ReadView
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.intact_reads import IntactView
+from ...framework.toolkit.unfinished_work import LeavesUnfinishedWork
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit, unsettled_names
@@ -321,6 +322,9 @@ class MountTable:
 
     async def _purge(self, entry: MountEntry, mount: Mount | None = None) -> bool:
         """Revoke the leases of a disabled mount, and remove its entry. Returns whether its data is deleted too."""
+        if entry.table == "auth":
+            # The next steps wait for the engine, which may hang. Logins that it completes meanwhile are revoked below.
+            await self._revoke_logins(entry)
         if mount is None and (mount := await self._load(entry)) is not None:  # only its engine can revoke its leases
             self._router.retire(entry.point, mount)
         try:
@@ -359,13 +363,21 @@ class MountTable:
         done = delete_tokens is None or await delete_tokens()
         return await deletions.begin(entry.uuid) and done
 
+    async def _revoke_logins(self, entry: MountEntry) -> None:
+        async def reject_tokens(txn: Transaction) -> Callable[[], Awaitable[bool]]:
+            return self._revocations.revoke_mount_tokens(txn, entry.point)
+
+        delete_tokens = await self._store.run(reject_tokens)
+        await self._revoke_credentials(entry.accessor, None)
+        await delete_tokens()
+
     async def retire_plugin(self, mount: Mount | None, reason: str) -> None:
-        """Let the external plugin of a mount that is being removed roll back its unfinished work. If some remains, list
+        """Let the engine of a mount that is being removed roll back its unfinished work. If some remains, list
         it as a problem. ``reason`` is a clause such as "its mount was disabled"."""
-        if mount is not None and isinstance(mount.engine, HostedEngine):
+        if mount is not None and isinstance(mount.engine, LeavesUnfinishedWork):
             await mount.engine.retire()
             if await mount.engine.has_unfinished_work(PrefixView(self._store, mount.prefix)):
-                reason = f"{reason} before the plugin {mount.entry.type} had rolled it back"
+                reason = f"{reason} before {mount.engine.finished_when.format(type=mount.entry.type)}"
                 await abandon_unfinished_work(self._store, self._namespace, mount.entry.uuid, mount.entry.point, reason)
 
     async def restore(self, view: View, deletion: Deletion, entry: MountEntry) -> None:
