@@ -20,6 +20,7 @@ from ..framework.messages import Intent, Request, Trial
 from ..framework.storage import ReadView, View
 from ..framework.toolkit.schedules import AutomatedRotation
 from ..framework.toolkit.stored_config import KEY, StoredConfig
+from ..framework.toolkit.unfinished_work import LeavesUnfinishedWork
 
 _log = logging.getLogger(__name__)
 
@@ -29,7 +30,7 @@ _PROPAGATION_SECONDS = 60.0  # Delay before a new secret is first tried, and bet
 S = TypeVar("S", bound=AutomatedRotation)
 
 
-class RotatedSecret(StoredConfig[S]):
+class RotatedSecret(StoredConfig[S], LeavesUnfinishedWork):
     """Base class of mounts that rotate their cloud credentials.
 
     ``secret`` names the settings that hold the identity and, last, the secret to rotate. The ``pending`` parameters
@@ -37,6 +38,7 @@ class RotatedSecret(StoredConfig[S]):
     """
 
     secret: ClassVar[tuple[str, ...]]
+    finished_when = "the rotation of its root credentials had finished, so the old and the new secret are both valid"
 
     @abstractmethod
     async def rotate_secret(self) -> object:
@@ -82,9 +84,12 @@ class RotatedSecret(StoredConfig[S]):
             raise InvalidRequest(f"there is nothing to rotate: set {' and '.join(self.secret)} first")
         return config
 
+    async def has_unfinished_work(self, storage: ReadView) -> bool:
+        return await storage.get(_PENDING_KEY) is not None
+
     async def check_no_rotation(self, storage: ReadView) -> None:
         """Raise InvalidRequest if a rotation is still pending."""
-        if await storage.get(_PENDING_KEY) is not None:
+        if await self.has_unfinished_work(storage):
             raise InvalidRequest(
                 "the previous rotation is pending until the cloud provider accepts the new secret: try again later"
             )

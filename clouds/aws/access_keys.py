@@ -9,8 +9,6 @@ from ...framework.messages import Intent
 from .api import NO_SUCH_ENTITY, AssumedRole, AwsApi, AwsError, C
 from .signature import Credentials
 
-_CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
-
 
 async def list_access_keys(api: AwsApi[C], user: str, role: AssumedRole | None = None) -> dict[str, float]:
     """Return the creation time of each of a user's access keys, by key ID. Raises AwsError on failure."""
@@ -41,22 +39,12 @@ async def create_intended_key(
         raise
 
 
-async def delete_access_key(api: AwsApi[C], user: str, key: str, role: AssumedRole | None = None) -> None:
-    """Delete an access key if it still exists. Raises AwsError on failure."""
+async def delete_access_key(api: AwsApi[C], user: str, key: str, role: AssumedRole | None = None) -> bool:
+    """Delete an access key, and return whether it existed. Raises AwsError on failure."""
     try:
         await api.iam("DeleteAccessKey", role, UserName=user, AccessKeyId=key)
     except AwsError as error:
         if error.code != NO_SUCH_ENTITY:
             raise
-
-
-async def delete_orphaned_keys(
-    api: AwsApi[C], user: str, stored_keys: set[str], started_at: float, role: AssumedRole | None = None
-) -> None:
-    """Delete access keys that an interrupted request created but did not store.
-
-    These are the keys that are not in ``stored_keys`` and were created around ``started_at``, the time of the request.
-    """
-    for key, created in (await list_access_keys(api, user, role)).items():
-        if key not in stored_keys and abs(created - started_at) < _CREATION_WINDOW_SECONDS:
-            await delete_access_key(api, user, key, role)
+        return False
+    return True

@@ -15,8 +15,9 @@ from ...framework.messages import Intent, Request, Response
 from ...framework.params import NoParams
 from ...framework.routes import update
 from ...framework.storage import ReadView
+from ..lost_keys import UnstoredKeys
 from ..rotated_secret import RotatedSecret
-from .access_keys import create_intended_key, delete_access_key, delete_orphaned_keys, list_access_keys
+from .access_keys import create_intended_key, delete_access_key, list_access_keys
 from .api import NO_SUCH_ENTITY, AwsApi, AwsError, C
 
 
@@ -30,6 +31,7 @@ class AwsRoot(RotatedSecret[C]):
         self._http = HttpClient()
         self._api: AwsApi[C] | None = None
         self._rotation_lock = asyncio.Lock()
+        self.unstored_keys = UnstoredKeys()
 
     async def cleanup(self) -> None:
         await self._http.close()
@@ -74,8 +76,10 @@ class AwsRoot(RotatedSecret[C]):
             user = await self.prepare_rotation(config)
             async with self.system.intend("rotation", {"user": user}) as intent:
                 new_key = await create_intended_key(self.system, intent, api, user)
+                self.unstored_keys[intent.id] = new_key.key_id
                 pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}
                 await self.store_pending(config, pending, intent)
+                del self.unstored_keys[intent.id]
         return new_key.key_id
 
     @recover("rotation")
@@ -87,9 +91,11 @@ class AwsRoot(RotatedSecret[C]):
                 return
             await self.check_no_rotation(req.storage)  # The new key of a pending rotation must not be deleted.
             api, user = await self.api(req.storage), intent.details["user"]
-            # Otherwise the configuration now belongs to another IAM user.
-            if config.access_key in await list_access_keys(api, user):
-                await delete_orphaned_keys(api, user, {config.access_key}, intent.time)
+            keys = await list_access_keys(api, user)
+            if config.access_key not in keys:  # The configuration now belongs to another IAM user.
+                return
+            if lost_key := self.unstored_keys.find(intent, user, keys, {config.access_key}):
+                await delete_access_key(api, user, lost_key)
 
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:
         """Return the configuration with the new access key of the ``pending`` rotation, or None if it has since been

@@ -16,7 +16,6 @@ from .api import GoogleClient
 
 DEFAULT_KEY_ALGORITHM, DEFAULT_KEY_TYPE = "KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE"
 _MAX_KEYS = 10  # Google's limit on user-managed keys per account.
-_CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
 
 
 async def list_keys(google: GoogleClient, account: str) -> dict[str, float]:
@@ -71,10 +70,19 @@ async def delete_key(google: GoogleClient, account: str, id: str) -> None:
     try:
         await google.request("DELETE", "iam", f"{account}/keys/{id}")
     except ApiError as error:
-        if not error.is_not_found:
+        if not await is_deleted(google, account, error):
             raise
 
 
-def was_created_around(created: float, time: float) -> bool:
-    """Return whether a key created at ``created`` could have come from a request made at ``time``."""
-    return abs(created - time) < _CREATION_WINDOW_SECONDS
+async def is_deleted(google: GoogleClient, account: str, error: ApiError) -> bool:
+    """Return whether the ``error`` of a request for an account's keys means that they no longer exist.
+
+    Google returns 403 for the keys of a deleted account, as it does for a missing permission.
+    """
+    if error.upstream_status != 403:
+        return error.is_not_found
+    try:
+        await google.request("GET", "iam", account)
+    except ApiError as lookup_error:
+        return lookup_error.is_not_found
+    return False

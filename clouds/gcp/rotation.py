@@ -14,10 +14,11 @@ from ...framework.messages import Intent, Request, Response
 from ...framework.params import NoParams
 from ...framework.routes import update
 from ..eventual_consistency import EventuallyConsistent
+from ..lost_keys import UnstoredKeys
 from ..rotated_secret import RotatedSecret
 from .api import G, GoogleMount, account_path
 from .config import GoogleConfig, parse_key
-from .keys import create_key, delete_key, key_file, list_keys, list_keys_before_create, was_created_around
+from .keys import create_key, delete_key, key_file, list_keys, list_keys_before_create
 
 
 class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
@@ -26,6 +27,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._rotation_lock = asyncio.Lock()  # Until a new key is stored, a recovery would take it for a lost one.
+        self._unstored_keys = UnstoredKeys()
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> Response:
@@ -52,14 +54,16 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
             account = _account_path_for_key(old)
             others = await self.prepare_rotation(config)
             async with self.system.intend("rotation", {"email": old["client_email"], "others": others}) as intent:
-                credentials = key_file(await settle_if_rejected(self.system, intent, create_key(google, account)))
+                response = await settle_if_rejected(self.system, intent, create_key(google, account))
+                self._unstored_keys[intent.id] = response["name"].rpartition("/")[2]
+                credentials = key_file(response)
                 new = parse_key(credentials)
-
                 pending = {
                     "email": old["client_email"], "old": old["private_key_id"], "new": new["private_key_id"],
                     "credentials": credentials,
                 }  # fmt: skip
                 await self.store_pending(config, pending, intent)
+                del self._unstored_keys[intent.id]
         return new["private_key_id"]
 
     @recover("rotation")
@@ -75,9 +79,8 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
             is_current_account = current_key["client_email"] == email
             account = _account_path_for_key(current_key) if is_current_account else account_path(email)
             keys_to_keep = {current_key["private_key_id"], *intent.details.get("others", ())}
-            for key, created in (await list_keys(google, account)).items():
-                if key not in keys_to_keep and was_created_around(created, intent.time):
-                    await delete_key(google, account, key)
+            if lost_key := self._unstored_keys.find(intent, email, await list_keys(google, account), keys_to_keep):
+                await delete_key(google, account, lost_key)
 
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:
         """Return the configuration with the new service account key of the ``pending`` rotation, or None if it has

@@ -9,6 +9,8 @@ from typing import Annotated
 from ...clouds.aws.api import AwsApi, AwsError
 from ...clouds.eventual_consistency import EventuallyConsistent
 from ...framework import Context, Field, Intent, Lease, Request, Response, read, renew, revoke, update
+from ...framework.clients.json_api import settle
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
 from ...framework.leases import recover as recovers
 from ...framework.storage import View
@@ -35,7 +37,7 @@ class CredentialParams(RoleName):
 class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._rejected_users = set[str]()  # users whose creation IAM rejected
+        self._user_locks = NamedLocks()  # by name, which a template may repeat
 
     @read("creds/{name:account}", writes=True, external=True)
     @update("creds/{name:account}", external=True)
@@ -95,21 +97,29 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
             raise InvalidRequest(
                 f"username_template produces a name with more than {_MAX_NAME_LENGTH} characters: use truncate"
             )
-        await req.intend("creds", {"username": user})
-        try:
-            identity = await users.create(api, user, role)
-        except AwsError as error:
-            if error.refused:
-                self._rejected_users.add(user)
-            if error.code == "EntityAlreadyExists":
-                raise InvalidRequest(
-                    f"the user {user} already exists: add {{{{random 20}}}} to username_template"
-                ) from None
-            raise
-        key = await users.provision(api, user, role, name)
+        async with self._user_locks(user):
+            identity = await self._create_empty_user(req, api, user, role)
+            key = await users.provision(api, user, role, name)
         data = {"access_key": key.key_id, "secret_key": key.secret, "session_token": None, "security_token": None}
         lease = Lease("creds", internal={"username": user, "role": name, **identity})
         return Response(data, lease=await self._with_configured_ttl(lease))
+
+    async def _create_empty_user(self, req: Request, api: AwsApi[RootConfig], user: str, role: Role) -> dict[str, str]:
+        """Create a user, and record its unique ID in an intent of the request before it gets any key or permission."""
+        async with self.system.intend("creds", {"username": user, "empty": True}) as intent:
+            try:
+                identity = await users.create(api, user, role)
+            except AwsError as error:
+                if error.refused and error.code:  # Without a code, the response may be a success that was cut off.
+                    await settle(self.system, intent)
+                if error.code == "EntityAlreadyExists":
+                    raise InvalidRequest(
+                        f"the user {user} already exists: add {{{{random 20}}}} to username_template"
+                    ) from None
+                raise
+            await req.intend("creds", {"username": user, **identity})
+            await settle(self.system, intent)
+        return identity
 
     async def _with_configured_ttl(self, lease: Lease) -> Lease:
         """Return the lease with the TTL and maximum TTL from ``config/lease``."""
@@ -130,7 +140,9 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
         """Delete the IAM user of a lease. Raises InvalidRequest if the mount now manages another AWS account."""
         api, user = await self.system.transact(self.api), lease.internal["username"]
         account = lease.internal.get("account")  # older leases do not record it
-        if not await users.remove(api, user) and account and await users.own_account(api) not in ("", account):
+        async with self._user_locks(user):
+            existed = await users.remove(api, user, lease.internal.get("user_id", ""))
+        if not existed and account and await users.own_account(api) not in ("", account):
             raise InvalidRequest(
                 f"the user {user} belongs to the AWS account {account}: write credentials of that account to "
                 "config/root, or delete the user there and force the revocation"
@@ -140,23 +152,22 @@ class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
     async def revoke_session(self, req: Request, lease: Lease) -> None:
         """Do nothing, because STS credentials cannot be revoked."""
 
-    async def recover(self, req: Request, intent: Intent) -> None:
-        """Clean up after an interrupted request for credentials. If AWS refused to create the IAM user, nothing is
-        deleted, because a user with that name belongs to someone else.
-        """
-        if intent.kind == "creds" and intent.details["username"] in self._rejected_users:
-            self._rejected_users.remove(intent.details["username"])  # an existing user with this name is not ours
-        else:
-            await super().recover(req, intent)
-
     @recovers("creds")
     async def undo_creation(self, req: Request, intent: Intent) -> None:
-        """Delete the IAM user of a failed request, unless it existed before the request."""
-        user = intent.details["username"]
+        """Delete the IAM user of a failed request, unless the name belongs to another user."""
+        user, user_id = intent.details["username"], intent.details.get("user_id", "")
         api = await self.system.transact(self.api)
-        created = await users.creation_time(api, user, intent.details.get("user_id", ""))
-        if created is not None and created > intent.time - _CREATION_WINDOW_SECONDS:
-            await users.remove(api, user)
+        async with self._user_locks(user):
+            if user_id:
+                await users.remove(api, user, user_id)
+                return
+            created = await users.creation_time(api, user)
+            if created is None or created <= intent.time - _CREATION_WINDOW_SECONDS:
+                return
+            if intent.details.get("empty"):  # A user with a key or policy is not the one that this request created.
+                await users.remove_if_empty(api, user)
+            else:  # 0.9.0 recorded only the name.
+                await users.remove(api, user)
 
 
 def _credential_type(role: Role, *, is_sts: bool) -> str:

@@ -6,7 +6,7 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
 
-from ...clouds.aws.access_keys import create_intended_key, delete_access_key, delete_orphaned_keys, list_access_keys
+from ...clouds.aws.access_keys import create_intended_key, delete_access_key, list_access_keys
 from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
@@ -22,6 +22,7 @@ from ...framework.toolkit.schedules import Schedule, normalize_schedule_changes
 from ...framework.wire import PAIRS
 from ..failures import notify_on_failure
 from ..stored_roles import RoleName
+from . import users
 from .config import ConfigRoutes, RootConfig
 
 _SCHEDULE_PREFIX = "static/"
@@ -34,6 +35,7 @@ _MAX_ACCESS_KEYS = 2  # the limit per IAM user
 class StaticRole(Schedule):
     """A stored static role. ``id`` is the user's unique ID, and ``due`` the next rotation, in seconds since the
     epoch. ``previous_key`` is the ID of the key that was issued before ``access_key``, and is still valid.
+    ``account`` is the user's AWS account at the last rotation.
     """
 
     username: Annotated[str, Field("An existing IAM user.", form_required=True)] = ""
@@ -46,6 +48,7 @@ class StaticRole(Schedule):
     secret_key: str = field(default="", repr=False)
     due: float = 0.0
     previous_key: str = later_field("", ignorable=True)
+    account: str = later_field("", ignorable=True)
 
     @property
     def assumed(self) -> AssumedRole | None:
@@ -118,7 +121,7 @@ class StaticRoleRoutes(ConfigRoutes):
         if old is None:
             return _to_response_data(p.name, await self._rotate_key(p.name, role))
         if (role.username, role.assumed) != (old.username, old.assumed):
-            id = await _user_id(await self.system.transact(self.api), role)
+            id, _ = await _look_up_user(await self.system.transact(self.api), role)
             if id != old.id:
                 raise InvalidRequest("username now refers to a different IAM user: create another static role for it")
         if any(getattr(role, name) != getattr(old, name) for name in Schedule.specs()):
@@ -141,9 +144,14 @@ class StaticRoleRoutes(ConfigRoutes):
             if role is None:
                 return
             api = await self.system.transact(self.api)
-            for key in (role.previous_key, role.access_key):
-                if key not in ("", api.config.access_key):
-                    await delete_access_key(api, role.username, key, role.assumed)
+            keys = [key for key in (role.previous_key, role.access_key) if key not in ("", api.config.access_key)]
+            missing = [key for key in keys if not await delete_access_key(api, role.username, key, role.assumed)]
+            if missing and role.account and not role.assumed and await users.own_account(api) not in ("", role.account):
+                await self.system.report_unconfirmed(
+                    self.context.mount_point + req.path,
+                    {"username": role.username, "key_id": missing},
+                    f"its keys are in the AWS account {role.account}, which the mount no longer manages",
+                )
 
             async def forget(view: View) -> None:
                 self.system.unschedule(view, role.due, _SCHEDULE_PREFIX + p.name)
@@ -190,32 +198,29 @@ class StaticRoleRoutes(ConfigRoutes):
         return role
 
     async def _rotate_key(self, name: str, role: StaticRole) -> StaticRole:
-        """Create a new access key for the user, and store it in the role. The oldest key is deleted if the user has
-        two, unless the mount or another role uses it.
+        """Create a new access key for the user, and store it in the role. If the user has two, one is deleted
+        first.
         """
         metadata = {"name": name, "data_path": f"static-creds/{name}"}
         with notify_on_failure(self.system, [_ROTATE_EVENT], f"static-roles/{name}", metadata):
             api = await self.system.transact(self.api)
-            id = await _user_id(api, role)
+            id, account = await _look_up_user(api, role)
             if role.id not in ("", id):
                 raise InvalidRequest(
                     f"{role.username} now refers to a different IAM user: create another static role for it"
                 )
             keys = await list_access_keys(api, role.username, role.assumed)
             if len(keys) >= _MAX_ACCESS_KEYS:
-                replaceable = keys.keys() - await self._keys_in_use(api, except_role=name)
-                if not replaceable:
-                    raise InvalidRequest(
-                        f"both access keys of {role.username} are in use by other static roles or by this mount"
-                    )
-                oldest = min((key for key in keys if key in replaceable), key=keys.__getitem__)
+                oldest = _key_to_replace(role, keys, await self._keys_in_use(api, except_role=name))
                 await delete_access_key(api, role.username, oldest, role.assumed)
             details = {"name": name, "username": role.username, "role": role.assumed, "others": [*keys]}
             async with self.system.intend("static", details) as intent:
                 new_key = await create_intended_key(self.system, intent, api, role.username, role.assumed)
+                self.unstored_keys[intent.id] = new_key.key_id
                 new = replace(
                     role,
                     id=id,
+                    account=account,
                     access_key=new_key.key_id,
                     secret_key=new_key.secret,
                     previous_key=role.access_key,
@@ -224,6 +229,7 @@ class StaticRoleRoutes(ConfigRoutes):
                 await self.system.transact(
                     partial(self.store_static_role, name=name, old=role, new=new), settles=intent
                 )
+                del self.unstored_keys[intent.id]
         self.system.notify(_ROTATE_EVENT, f"static-roles/{name}", lambda: metadata)
         return new
 
@@ -244,16 +250,35 @@ class StaticRoleRoutes(ConfigRoutes):
             assumed = from_stored(AssumedRole, details["role"]) if details["role"] else None
             api = await self.system.transact(self.api)
             known_keys = {*details["others"], *await self._keys_in_use(api)}
-            await delete_orphaned_keys(api, details["username"], known_keys, intent.time, assumed)
+            keys = await list_access_keys(api, details["username"], assumed)
+            if lost_key := self.unstored_keys.find(intent, details["username"], keys, known_keys):
+                await delete_access_key(api, details["username"], lost_key, assumed)
 
 
-async def _user_id(api: AwsApi[RootConfig], role: StaticRole) -> str:
-    """Return the unique ID of a role's IAM user. Raises InvalidRequest if the lookup fails."""
+def _key_to_replace(role: StaticRole, keys: dict[str, float], in_use: set[str]) -> str:
+    """Choose the key that makes room for a new one, from their creation times. Raises InvalidRequest if none may go.
+
+    ``in_use`` has the keys of the mount and of its other roles.
+    """
+    replaceable = keys.keys() - in_use
+    if not replaceable:
+        raise InvalidRequest(f"both access keys of {role.username} are in use by other static roles or by this mount")
+    oldest, *others = sorted(replaceable, key=lambda key: (keys[key], key == role.access_key))
+    if oldest == role.access_key and others:
+        raise InvalidRequest(
+            f"{role.username} has the newer access key {others[0]}, which this role does not manage: delete it in AWS, "
+            "so that the current key can stay valid during the rotation"
+        )
+    return oldest
+
+
+async def _look_up_user(api: AwsApi[RootConfig], role: StaticRole) -> tuple[str, str]:
+    """Return the unique ID and the account of a role's IAM user. Raises InvalidRequest if the lookup fails."""
     try:
         user = await api.iam("GetUser", role.assumed, UserName=role.username)
     except AwsError as error:
         raise InvalidRequest(f'unable to validate username "{role.username}": {error}') from None
-    return user.findtext("User/UserId", "")
+    return user.findtext("User/UserId", ""), users.account_of(user)
 
 
 def _to_response_data(name: str, role: StaticRole) -> dict[str, Any]:

@@ -24,20 +24,21 @@ async def create(api: AwsApi[RootConfig], name: str, role: Role) -> dict[str, st
     path = {"Path": role.user_path} if role.user_path else {}
     boundary = {"PermissionsBoundary": role.permissions_boundary_arn} if role.permissions_boundary_arn else {}
     result = await api.iam("CreateUser", UserName=name, **path, **boundary)
-    return {"user_id": result.findtext("User/UserId", ""), "account": _account_of(result)}
+    return {"user_id": result.findtext("User/UserId", ""), "account": account_of(result)}
 
 
 async def own_account(api: AwsApi[RootConfig]) -> str:
     """Return the account of the configured IAM user, or "" if IAM does not reveal it. Raises AwsError in an outage."""
     try:
-        return _account_of(await api.iam("GetUser"))
+        return account_of(await api.iam("GetUser"))
     except AwsError as error:
         if error.refused:  # The credentials belong to an IAM role, or lack the permission.
             return ""
         raise
 
 
-def _account_of(result: Element) -> str:
+def account_of(result: Element) -> str:
+    """Return the account of the user in a response of IAM."""
     return "".join(result.findtext("User/Arn", "").split(":")[4:5])
 
 
@@ -54,11 +55,8 @@ async def provision(api: AwsApi[RootConfig], name: str, role: Role, role_name: s
     return await create_access_key(api, name)
 
 
-async def creation_time(api: AwsApi[RootConfig], name: str, user_id: str = "") -> float | None:
-    """Return when a user was created, in seconds since the epoch. Raises AwsError.
-
-    Returns None if it does not exist, or if ``user_id`` is given and the name now belongs to another user.
-    """
+async def creation_time(api: AwsApi[RootConfig], name: str) -> float | None:
+    """Return when a user was created, in seconds since the epoch, or None if it does not exist. Raises AwsError."""
     try:
         await list_access_keys(api, name)  # fails fast; GetUser would retry for a missing user
         user = await api.iam("GetUser", UserName=name)
@@ -66,15 +64,19 @@ async def creation_time(api: AwsApi[RootConfig], name: str, user_id: str = "") -
         if error.code == NO_SUCH_ENTITY:
             return None
         raise
-    if user_id and user.findtext("User/UserId") != user_id:
-        return None
     return parse_rfc3339(user.findtext("User/CreateDate", ""))
 
 
-async def remove(api: AwsApi[RootConfig], name: str) -> bool:
-    """Delete a user with its keys, policies and group memberships, and return whether it existed. Raises AwsError."""
+async def remove(api: AwsApi[RootConfig], name: str, user_id: str = "") -> bool:
+    """Delete a user with its keys, policies and group memberships, and return whether it existed. Raises AwsError.
+
+    If ``user_id`` is given, a later user with the same name is kept.
+    """
     try:
-        for key in await list_access_keys(api, name):
+        keys = await list_access_keys(api, name)
+        if user_id and await _is_other_user(api, name, user_id):
+            return False
+        for key in keys:
             await delete_access_key(api, name, key)
         for action, items, field, removal in _USER_ATTACHMENTS:
             for item in await api.iam_list(action, items, UserName=name):
@@ -86,6 +88,25 @@ async def remove(api: AwsApi[RootConfig], name: str) -> bool:
             raise
         return False
     return True
+
+
+async def remove_if_empty(api: AwsApi[RootConfig], name: str) -> None:
+    """Delete a user, unless it has a key, a policy or a group. Raises AwsError."""
+    try:
+        await api.iam("DeleteUser", UserName=name)
+    except AwsError as error:
+        if error.code not in (NO_SUCH_ENTITY, "DeleteConflict"):
+            raise
+
+
+async def _is_other_user(api: AwsApi[RootConfig], name: str, user_id: str) -> bool:
+    try:
+        user = await api.iam("GetUser", UserName=name)
+    except AwsError as error:
+        if error.code == "AccessDenied":  # A revocation must not depend on this permission.
+            return False
+        raise
+    return user.findtext("User/UserId") != user_id
 
 
 async def _remove_if_exists(api: AwsApi[RootConfig], action: str, name: str, **part: str) -> None:

@@ -12,10 +12,11 @@ from ...clouds.gcp.keys import (
     DEFAULT_KEY_TYPE,
     create_key,
     delete_key,
+    is_deleted,
     list_keys,
     list_keys_before_create,
-    was_created_around,
 )
+from ...clouds.lost_keys import was_created_around
 from ...framework import Context, Intent, Request, recover
 from ...framework.clients.json_api import ApiError, settle_if_rejected
 from ...framework.concurrency.tasks import NamedLocks
@@ -83,7 +84,7 @@ class KeyRoutes(ConfigRoutes):
             try:
                 created_by_id = await list_keys(google, path)
             except ApiError as error:
-                if error.is_not_found:  # the account and its keys no longer exist
+                if await is_deleted(google, path, error):
                     return
                 raise
             for id, created in created_by_id.items():

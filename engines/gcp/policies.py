@@ -6,10 +6,12 @@ A policy is read, modified and written back with its etag, and this is retried a
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from ...clouds.gcp.api import GoogleClient
+from ...framework.backoff import Backoff
 from ...framework.clients.json_api import ApiError
 from ...framework.errors import InvalidRequest
 from .resources import Resource
@@ -18,6 +20,7 @@ Roles = Mapping[str, Collection[str]]
 """Roles by the names of resources."""
 
 _MAX_ATTEMPTS = 10
+_CONFLICT_BACKOFF = Backoff(0.2, 3.0)
 _CONFLICT_STATUSES = (409, 412)
 _DATASET_ROLES: Final = {
     "OWNER": "roles/bigquery.dataOwner", "WRITER": "roles/bigquery.dataEditor", "READER": "roles/bigquery.dataViewer",
@@ -43,7 +46,9 @@ async def update_roles(
     google: GoogleClient, resource: Resource, email: str, *, add: Collection[str] = (), remove: Collection[str] = ()
 ) -> None:
     """Add and remove roles of an account on a resource. Raises ApiError and InvalidRequest."""
-    for _ in range(_MAX_ATTEMPTS):
+    for conflicts in range(_MAX_ATTEMPTS):
+        if conflicts:
+            await asyncio.sleep(_CONFLICT_BACKOFF.delay(conflicts))
         old = await _read_policy(google, resource)
         new = (with_access if resource.is_dataset else with_roles)(old, email, add, remove)
         if new == old:

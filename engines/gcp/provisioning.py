@@ -143,10 +143,11 @@ class Provisioning(KeyRoutes):
         ``marks``. If ``marks`` is None, the service account is kept. The caller must hold the account's lock.
         """
         email, project, google = details["email"], details["project"], await self.current_google()
-        owner = await self.system.transact(partial(self._claim_roles, details=details))
+        users = await self.system.transact(partial(self._claim_roles, details=details))
+        owner = users.get(details["place"])
         problem: InvalidRequest | None = None
         for name, roles in details["granted"].items():
-            if unused_roles := {*roles} - {*(owner.granted.get(name, ()) if owner else ())}:
+            if unused_roles := {*roles} - {role for user in users.values() for role in user.granted.get(name, ())}:
                 try:
                     await self._change_policy(google, name, email, remove=unused_roles)
                 except InvalidRequest as error:
@@ -162,23 +163,30 @@ class Provisioning(KeyRoutes):
         if problem is not None:
             raise problem
 
-    async def _claim_roles(self, view: View, details: Mapping[str, Any]) -> Account | None:
-        """Return the roleset or static account that uses the service account in ``details``, or None.
+    async def _claim_roles(self, view: View, details: Mapping[str, Any]) -> dict[str, Account]:
+        """Return the rolesets and static accounts that use the service account in ``details``, by storage key.
 
-        An interrupted request may have granted roles that the account then took for pre-existing ones. These are added
-        to its ``granted`` roles, so that they are removed with it.
+        They may list roles that they took for pre-existing ones, but that an interrupted request or another static
+        account has granted. These are added to their ``granted`` roles, so that they are removed with the last one.
         """
-        account = await self.account(view, details["place"])
-        if account is None or account.email != details["email"]:
-            return None
-        managed = {
-            name: {*details["granted"].get(name, ()), *account.granted.get(name, ())} for name in account.bindings
-        }
-        granted = {name: [role for role in roles if role in managed[name]] for name, roles in account.bindings.items()}
-        changed = replace(account, granted={name: roles for name, roles in granted.items() if roles})
-        if changed != account:
-            view.put(details["place"], changed.dump())
-        return changed
+        places = {details["place"]}
+        if details["marks"] is None:  # The service account is kept.
+            places.update(f"static-account/{name}" for name in await view.list("static-account/"))
+        users = {}
+        for place in places:
+            account = await self.account(view, place)
+            if account is not None and account.email == details["email"]:
+                users[place] = _with_granted(account, details["granted"])
+                if users[place] != account:
+                    view.put(place, users[place].dump())
+        return users
+
+
+def _with_granted(account: Account, added: policies.Roles) -> Account:
+    """Return the account with those roles of ``added`` that its bindings list among its ``granted`` roles."""
+    managed = {name: {*added.get(name, ()), *account.granted.get(name, ())} for name in account.bindings}
+    granted = {name: [role for role in roles if role in managed[name]] for name, roles in account.bindings.items()}
+    return replace(account, granted={name: roles for name, roles in granted.items() if roles})
 
 
 def cleanup_details(

@@ -16,6 +16,7 @@ from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View
+from . import policies, resources
 from .accounts import TOKEN, Account, AccountParams, Name, account_warnings, apply_params
 from .provisioning import Provisioning, cleanup_details
 
@@ -119,6 +120,9 @@ class RolesetRoutes(Provisioning):
         config = await self.system.transact(self.config_or_default)
         id = config.account_id(name, req.client.display_name if req.client else "", now)
         account = replace(desired, email=_email(id, desired.project), granted=desired.bindings, keys=(), renewed=now)
+        # Google returns 403 for a project that does not exist, so a cleanup could never confirm that it has no roles.
+        for resource in account.granted:
+            await policies.current_roles(google, resources.parse(resource), account.email)
         marks = {"description": f"Created by Caveau at {rfc3339(int(now))} ({uuid.uuid4()})"}
         body = {"accountId": id, "serviceAccount": {"displayName": _display_name(name), **marks}}
         async with self.system.intend(

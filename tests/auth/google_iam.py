@@ -116,6 +116,8 @@ class Iam:
             None,
         )
         if account is None or project not in ("-", account["projectId"]) or self.is_hidden(account["email"]):
+            if keys and account is None:
+                raise google_error(403, "PERMISSION_DENIED", "Permission iam.serviceAccountKeys.get is required.")
             if project == "-":  # as documented: without a project, Google does not reveal whether it exists
                 raise google_error(403, "PERMISSION_DENIED", "Permission denied on resource (or it may not exist).")
             raise google_error(*MISSING, f"Unknown service account {account_id}")
@@ -205,6 +207,8 @@ class Iam:
         if not (is_write or (method == read_method and path.endswith(read_suffix))):
             raise google_error(*MISSING, "Method not found.")
         policy = self.policies.get(service + path.removesuffix(write_suffix if is_write else read_suffix))
+        if policy is None and service == "cloudresourcemanager":  # Google does not reveal which projects exist.
+            raise google_error(403, "PERMISSION_DENIED", "The caller does not have permission")
         if policy is None:
             raise google_error(*MISSING, "The resource does not exist.")
         if is_write:

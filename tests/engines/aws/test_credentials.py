@@ -249,3 +249,45 @@ async def test_a_user_does_not_count_as_deleted_because_another_account_lacks_it
     await engine.configure()
     await engine.server.call("update", "sys/leases/revoke", revocation)
     assert not engine.users()
+
+
+@pytest.mark.parametrize("error", [None, (503, "ServiceUnavailable")])
+async def test_failed_requests_keep_the_user_of_a_lease(engine, error):
+    await engine.configure(username_template="vault-{{.PolicyName}}", max_retries=0)
+    await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
+    engine.iam.hides_new_users = False
+    key = (await engine("read", "creds/web"))["access_key"]
+    engine.iam.refuse = lambda action: error if action == "CreateUser" else None
+    outcomes = await asyncio.gather(*(engine("read", "creds/web") for _ in range(4)), return_exceptions=True)
+    assert all(isinstance(outcome, InvalidRequest) for outcome in outcomes)
+    await engine.recovered()
+    engine.server.clock.advance(300)
+    await engine.server.reap()
+    assert [key.access_key_id for key in engine.amazon.iam.users["vault-web"].access_keys] == [key]
+
+
+async def test_a_revocation_keeps_a_later_user_with_the_same_name(engine):
+    await engine.configure(username_template="vault-{{.PolicyName}}")
+    await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
+    engine.iam.hides_new_users = False
+    first = await engine.call("read", "creds/web")
+    del engine.amazon.iam.users["vault-web"]
+    second = await engine.call("read", "creds/web")
+    for response, users in ((first, ["vault-web"]), (second, [])):
+        await engine.server.call("update", "sys/leases/revoke", {"lease_id": response.lease_id, "sync": True})
+        assert engine.users() == users
+
+
+async def test_a_user_is_deleted_if_the_response_to_its_creation_is_lost(engine):
+    def lose_response(action):
+        if action == "CreateUser":
+            engine.amazon.iam.create_user("us-east-1", engine.iam.asked[-1]["UserName"])
+            return 503, "ServiceUnavailable"
+        return None
+
+    await engine("update", "roles/web", credential_type="iam_user", policy_arns=MANAGED)
+    engine.iam.refuse = lose_response
+    with pytest.raises(InvalidRequest, match="503"):
+        await engine("read", "creds/web")
+    await engine.recovered()
+    assert not engine.users()

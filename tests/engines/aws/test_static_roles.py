@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from datetime import timedelta
 
 import pytest
 from caveau.framework.clock import rfc3339
@@ -169,3 +170,55 @@ async def test_a_key_that_somebody_else_creates_during_a_rejected_request_is_kep
         await engine("update", path, {"username": "app", "rotation_period": "1h"} if "static" in path else {})
     await engine.recovered(seconds=0)
     assert len(access_key_ids(engine)) == 2
+
+
+@pytest.mark.parametrize("path", ["static-roles/app", "config/rotate-root"])
+async def test_a_key_of_unknown_origin_is_named_and_not_deleted(engine, path):
+    engine.amazon.iam.users.pop("app", None)
+    own = await asyncio.to_thread(engine.amazon.user, "app", {"Effect": "Allow", "Action": "*", "Resource": "*"})
+    await engine.configure(access_key=own.access_key, secret_key=own.secret_key, max_retries=0)
+
+    def be_faster(action):
+        if action == "CreateAccessKey":
+            engine.amazon.iam.create_access_key("app")
+            return 503, "ServiceUnavailable"
+        return None
+
+    engine.iam.refuse = be_faster
+    with pytest.raises(InvalidRequest, match="503"):
+        await engine("update", path, {"username": "app", "rotation_period": "1h"} if "static" in path else {})
+    _, unknown = access_key_ids(engine)
+    await appears(engine.server.core, "recovery", unknown)
+    engine.amazon.iam.delete_access_key(unknown, "app")
+    await engine.recovered()
+    await clears(engine.server.core, "recovery")
+
+
+async def test_a_newer_key_of_somebody_else_stops_the_rotation(engine, user):
+    engine.amazon.iam.users[user].access_keys.clear()
+    await engine("update", "static-roles/app", username=user, rotation_period="1h")
+    added = engine.amazon.iam.create_access_key(user)
+    added.create_date += timedelta(minutes=1)
+    before = access_key_ids(engine)
+    engine.server.clock.advance(3601)
+    await engine.server.reap()
+    await appears(engine.server.core, "scheduled_job", added.access_key_id)
+    assert access_key_ids(engine) == before
+    engine.amazon.iam.delete_access_key(added.access_key_id, user)
+    engine.server.clock.advance(601)
+    await engine.server.reap()
+    assert access_key_ids(engine) == [before[0], (await engine("read", "static-creds/app"))["access_key"]]
+
+
+@pytest.mark.parametrize("is_other_account", [True, False])
+async def test_keys_in_another_account_are_listed_when_their_role_is_deleted(
+    engine, user, monkeypatch, is_other_account
+):
+    await engine("update", "static-roles/app", username=user, rotation_period="1h")
+    key = (await engine("read", "static-creds/app"))["access_key"]
+    del engine.amazon.iam.users[user]
+    if is_other_account:
+        monkeypatch.setattr(engine.amazon.iam.users["caveau"], "account_id", "999999999999")
+    await engine("delete", "static-roles/app")
+    listed = (await engine.server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
+    assert [entry["name"] for entry in listed] == [f"app {key}"] * is_other_account

@@ -5,12 +5,16 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+from unittest.mock import Mock
 
 import pytest
+from caveau.engines.gcp import policies
+from caveau.framework.backoff import Backoff
 from caveau.framework.errors import InvalidRequest
-from caveau.tests.auth.google import WEB
+from caveau.tests.auth.google import SERVER, WEB
 from caveau.tests.auth.google_iam import google_error
 from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases
+from caveau.tests.support.problems import appears
 
 from .conftest import BINDINGS, PROJECT, SERVICES, wait_for_recovery
 
@@ -77,3 +81,63 @@ async def test_retry_keeps_the_roles_granted_by_the_first_attempt(server, cloud)
     assert f"serviceAccount:{WEB}" in cloud.members(PROJECT, "roles/viewer")
     await server.call("delete", "gcp/static-account/web")
     assert cloud.is_untouched()
+
+
+async def test_a_mistyped_project_leaves_nothing_to_recover(server, cloud):
+    bindings = BINDINGS.replace('projects/shop"', 'projects/shpo"')
+    with pytest.raises(InvalidRequest, match="PERMISSION_DENIED"):
+        await server.call("update", "gcp/roleset/web", ROLESET | {"bindings": bindings})
+    await server.call("delete", "sys/mounts/gcp")
+    assert cloud.is_untouched()
+
+
+async def test_the_keys_of_a_replaced_account_can_be_revoked(server, cloud):
+    await server.call("update", "gcp/roleset/web", ROLESET | {"secret_type": "service_account_key"})
+    await server.call("read", "gcp/roleset/web/key")
+    server.clock.advance(1)  # for a new name
+    await server.call("update", "gcp/roleset/web/rotate")
+    await server.call("delete", "sys/mounts/gcp")
+
+
+async def test_a_denied_deletion_of_a_key_is_no_revocation(server, cloud):
+    def deny(step):
+        raise google_error(403, "PERMISSION_DENIED")
+
+    await server.call("update", "gcp/roleset/web", ROLESET | {"secret_type": "service_account_key"})
+    lease_id = (await server.call("read", "gcp/roleset/web/key")).lease_id
+    cloud.google.watch = deny
+    with pytest.raises(InvalidRequest, match="PERMISSION_DENIED"):
+        await server.call("update", "sys/leases/revoke", {"lease_id": lease_id, "sync": True})
+
+
+async def test_policy_conflicts_are_retried_with_a_backoff(server, cloud, monkeypatch):
+    backoff, conflicts = Mock(wraps=Backoff(0.001, 0.001)), [1, 2]
+
+    def conflict(step):
+        if step.endswith("setIamPolicy") and conflicts:
+            conflicts.pop()
+            raise google_error(409, "ABORTED")
+
+    monkeypatch.setattr(policies, "_CONFLICT_BACKOFF", backoff)
+    cloud.google.watch = conflict
+    await server.call("update", "gcp/static-account/web", STATIC)
+    assert [call.args for call in backoff.delay.call_args_list] == [(1,), (2,)]
+
+
+async def test_a_root_rotation_names_a_key_of_unknown_origin(server, cloud):
+    def be_faster(step):
+        cloud.add_key(SERVER, "theirs")
+        raise ConnectionError
+
+    cloud.google.watch = be_faster
+    with pytest.raises(InvalidRequest):
+        await server.call("update", "gcp/config/rotate-root")
+    await appears(server.core, "recovery", "theirs")
+    del cloud.keys[SERVER]["theirs"]
+    await wait_for_recovery(server)
+
+
+async def test_disabling_the_mount_during_a_root_rotation_is_reported(server):
+    await server.call("update", "gcp/config/rotate-root")
+    await server.call("delete", "sys/mounts/gcp")
+    await appears(server.core, "abandoned_credentials", "the old and the new secret are both valid")

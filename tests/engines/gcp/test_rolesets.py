@@ -84,7 +84,8 @@ async def test_new_bindings_lead_to_a_new_account(server, cloud):
     ({"bindings": 'resource "projects/shop" { roles = ["viewer"] }'}, "'viewer' is not a role"),
     ({"bindings": 'topic "projects/shop" { roles = ["roles/viewer"] }'}, "expected a resource block, not 'topic'"),
     ({"bindings": 'resource "https://example.com/projects/shop" { roles = ["roles/viewer"] }'}, "invalid resource"),
-    ({"bindings": 'resource "projects/gone" { roles = ["roles/viewer"] }'}, "NOT_FOUND: The resource does not exist"),
+    ({"bindings": 'resource "projects/gone" { roles = ["roles/viewer"] }'}, "403: PERMISSION_DENIED"),
+    ({"bindings": 'resource "projects/shop/topics/gone" { roles = ["roles/viewer"] }'}, "404: NOT_FOUND"),
     ({"bindings": 'resource "projects/shop" { roles = ["roles/bad+"] }'}, "is not a role"),
     ({"project": "forbidden"}, "403: PERMISSION_DENIED: Permission 'iam.serviceAccounts.create' denied"),
 ])  # fmt: skip

@@ -95,3 +95,13 @@ async def test_impersonated_accounts_need_no_keys(server, cloud):
     await server.call("delete", path)
     with pytest.raises(InvalidRequest, match="does not exist"):
         await server.call("read", f"{path}/token")
+
+
+@pytest.mark.parametrize("order", ["ab", "ba"])
+async def test_a_role_stays_until_the_last_static_account_that_lists_it_is_deleted(server, cloud, order):
+    for name in "ab":
+        await server.call("update", f"gcp/static-account/{name}", ACCOUNT)
+    await server.call("delete", f"gcp/static-account/{order[0]}")
+    assert MEMBER in cloud.members(PROJECT, "roles/viewer")
+    await server.call("delete", f"gcp/static-account/{order[1]}")
+    assert cloud.is_untouched()
