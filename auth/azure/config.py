@@ -74,7 +74,7 @@ class ConfigRoutes(RotatedApplication[Config]):
         config = old.apply_update(p, self.clock.time())
         config.with_defaults()
         self.save_config(req, old, config)
-        warnings = config.endpoint_warnings(old, p)
+        warnings = config.endpoint_warnings(old, p) + config.rotation_warnings()
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")

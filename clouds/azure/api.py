@@ -11,6 +11,7 @@ from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 from ...framework.clients import json_api
 from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
 from ...framework.clock import Clock
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ..server_credentials import Permission, check_recipients
@@ -31,16 +32,19 @@ class AzureClient:
     def __init__(
         self, access: AzureAccess, clock: Clock, client: BaseHttpClient, *, server_credentials: Permission,
         metadata: str = "", service: str = "Azure", explains: bool = False,
+        application_locks: NamedLocks | None = None,
     ) -> None:  # fmt: skip
         """Create a client.
 
         ``server_credentials`` controls whether the server's ambient credentials may be used. ``metadata`` is the URL of
         the metadata service if the environment names none; by default it is not queried. ``service`` and ``explains``
-        are passed to ``json_api``. Note that Azure's error details can name directory objects.
+        are passed to ``json_api``. Note that Azure's error details can name directory objects. The clients of one
+        mount share ``application_locks``.
         """
         self.access, self._clock, self._client = access, clock, client
         self._ambient_permission, self._metadata = server_credentials, metadata
         self._service, self._explains = service, explains
+        self.application_locks = application_locks or NamedLocks()
         self._tokens: dict[str, tuple[str, float]] = {}  # Access tokens and their refresh times, by audience.
 
     async def request(

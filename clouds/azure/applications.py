@@ -66,10 +66,9 @@ class Applications:
         credential = {"displayName": name, "endDateTime": rfc3339(int(expires_at))}
         if starts_at:
             credential["startDateTime"] = rfc3339(int(starts_at))
-        response = await self._azure.request(
-            "POST", self._api, f"/v1.0/applications/{id}/addPassword", body={"passwordCredential": credential},
-            repeatable=False, temporary=(RESOURCE_NOT_FOUND,),
-        )  # fmt: skip
+        response = await self._change_secrets(
+            id, "addPassword", {"passwordCredential": credential}, repeatable=False, temporary=(RESOURCE_NOT_FOUND,)
+        )
         if not (response.get("secretText") and response.get("keyId")):
             raise ApiError("Azure did not return a secret")
         return Secret(response["keyId"], response["secretText"])
@@ -77,14 +76,18 @@ class Applications:
     async def remove_secret(self, id: str, key_id: str) -> None:
         """Remove a client secret if it still exists. Raises ApiError on failure."""
         try:
-            await self._azure.request(
-                "POST", self._api, f"/v1.0/applications/{id}/removePassword", body={"keyId": key_id}
-            )
+            await self._change_secrets(id, "removePassword", {"keyId": key_id})
         except ApiError as error:
             if error.upstream_status not in (400, 404):
                 raise
             if any(credential.get("keyId") == key_id for credential in password_credentials(await self.get(id) or {})):
                 raise
+
+    async def _change_secrets(self, id: str, action: str, body: Mapping[str, Any], **retries: Any) -> dict[str, Any]:
+        # Microsoft Graph has been seen to acknowledge overlapping changes of one application, and keep only some.
+        async with self._azure.application_locks(id.lower()):
+            path = f"/v1.0/applications/{id}/{action}"
+            return await self._azure.request("POST", self._api, path, body=body, **retries)
 
     async def remove_secret_named(self, id: str, name: str) -> None:
         """Remove all client secrets with this display name; a retried request can have created several.

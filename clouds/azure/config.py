@@ -68,6 +68,16 @@ class AzureAccess(AutomatedRotation):
         changed = old.client_secret and self.login_endpoint != old.login_endpoint
         return changed_address_warnings(p, "login_endpoint", "client_secret") if changed else []
 
+    def rotation_warnings(self) -> list[str]:
+        """Return a warning if a rotated secret would expire before the next scheduled rotation."""
+        lifetime = self.root_password_ttl or DEFAULT_SECRET_TTL_SECONDS
+        if not self.due or self.next_rotation(self.due) < self.due + lifetime:
+            return []
+        return [
+            "A rotated secret expires after root_password_ttl, before the next rotation, and Caveau cannot rotate an "
+            "expired secret. Rotate more often, or increase root_password_ttl."
+        ]
+
     @property
     def retries(self) -> Mapping[str, Any]:
         """The retry settings for requests to Azure, as keyword arguments for ``ApiRetries``. Empty unless a subclass

@@ -7,6 +7,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from ...framework.clients.http_client import HttpClient
+from ...framework.concurrency.tasks import NamedLocks
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
 from ...framework.leases import recover
@@ -35,6 +36,7 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._http = HttpClient()
+        self._application_locks = NamedLocks()
 
     async def cleanup(self) -> None:
         await self._http.close()
@@ -46,8 +48,9 @@ class RotatedApplication(EventuallyConsistent, RotatedSecret[A]):
         """
         allowed = self.context.server_credentials
         return AzureClient(
-            config.with_defaults(), self.clock, self._http, server_credentials=allowed, explains=explains
-        )
+            config.with_defaults(), self.clock, self._http, server_credentials=allowed, explains=explains,
+            application_locks=self._application_locks,
+        )  # fmt: skip
 
     @update("rotate-root", external=True)
     async def rotate_root(self, req: Request, p: NoParams) -> Response | None:

@@ -111,7 +111,7 @@ class ConfigRoutes(RotatedApplication[Config]):
         config = old.apply_update(p, self.clock.time())
         self.save_config(req, old, config)
         req.notify("azure/config-write")
-        warnings = config.warnings() + config.endpoint_warnings(old, p)
+        warnings = config.warnings() + config.endpoint_warnings(old, p) + config.rotation_warnings()
         return Response(warnings=warnings) if warnings else None
 
     @delete("config")

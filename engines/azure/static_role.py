@@ -91,6 +91,19 @@ class StaticRole(Settings):
             retired=(*self.retired, *(secret for secret in self.secrets if secret not in remaining)),
         )
 
+    def reschedule(self, now: float) -> StaticRole:
+        """Apply a changed period: the current secret lasts at most one more, and the next one must be created anew.
+
+        Azure cannot change the expiration of a secret, so an earlier end takes effect when the secret is removed.
+        """
+        upcoming = tuple(secret for secret in self.secrets[1:] if secret["starts"] > now)
+        shortened = tuple(
+            {**secret, "ends": min(secret["ends"], max(secret["starts"], now) + self.period)}
+            for secret in self.secrets
+            if secret not in upcoming
+        )
+        return replace(self, secrets=shortened, retired=(*self.retired, *upcoming))
+
     def next_change(self, now: float) -> float:
         """Return when the next secret becomes valid or an older one expires, or 0 if no action is needed."""
         if not self.seamless_rotation or not self.secrets:

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.azure.applications import password_credentials, unique_name
-from ...framework import Field, Intent, Params, Request, delete, list_, read, update
+from ...framework import Field, Intent, Params, Request, Response, delete, list_, read, update
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
@@ -25,6 +25,10 @@ from .static_role import StaticRole, StaticSecret
 _SCHEDULE_PREFIX = "static/"
 _ROTATE_EVENT = "azure/rotate"
 _RETRY_INTERVAL_SECONDS = 60.0
+_MANUAL_ROTATION_WARNING = (
+    "Without seamless_rotation, the new rotation_period applies from the next secret. To replace the current one, "
+    "write to rotate-role/{name}."
+)
 
 
 class StaticRoleName(Params):
@@ -68,12 +72,13 @@ class StaticRoleRoutes(CredentialRoutes):
         return await req.storage.get(f"static-roles/{p.name}") is not None
 
     @update("static-roles/{name}", exists="static_role_exists", external=True, not_in_vault=True)
-    async def write_static_role(self, req: Request, p: StaticRoleParams) -> None:
+    async def write_static_role(self, req: Request, p: StaticRoleParams) -> Response | None:
         """Create or update a static role. A new role immediately gets a new secret, unless client_secret or
         defer_initial_creds is set.
         """
         async with self.locks(f"static-roles/{p.name}"):
-            await self._write(p, imports=False, rotates=not (p.defer_initial_creds or p.client_secret))
+            warnings = await self._write(p, imports=False, rotates=not (p.defer_initial_creds or p.client_secret))
+        return Response(warnings=warnings) if warnings else None
 
     @update("static-roles/{name}/import", external=True, not_in_vault=True)
     async def import_static_role(self, req: Request, p: StaticRoleParams) -> None:
@@ -85,8 +90,8 @@ class StaticRoleRoutes(CredentialRoutes):
         async with self.locks(f"static-roles/{p.name}"):
             await self._write(p, imports=True, rotates=not p.defer_initial_creds)
 
-    async def _write(self, p: StaticRoleParams, *, imports: bool, rotates: bool) -> None:
-        """Create or update a static role. The caller must hold its lock.
+    async def _write(self, p: StaticRoleParams, *, imports: bool, rotates: bool) -> list[str]:
+        """Create or update a static role, and return warnings. The caller must hold its lock.
 
         ``imports`` applies ``secret_id`` even to an existing role; it is otherwise ignored there, because Terraform
         sends it with every update. ``rotates`` immediately rotates a role that is new or imports a secret.
@@ -94,10 +99,15 @@ class StaticRoleRoutes(CredentialRoutes):
         old = await self.current_static_role(p.name)
         config = await self.system.transact(self.config) or Config()
         role = (old or StaticRole(seamless_rotation=config.seamless_rotation)).changed(p)
+        warnings = []
         if old is None or role.application_object_id != old.application_object_id:
             client_id = await self.look_up_client_id(role.application_object_id)
             role = replace(role, client_id=client_id, secrets=(), retired=(*role.retired, *role.secrets))
             imports = True
+        elif role.seamless_rotation and (role.period, role.grace) != (old.period, old.grace):
+            role = role.reschedule(self.clock.time())
+        elif role.secrets and role.period < old.period:
+            warnings.append(_MANUAL_ROTATION_WARNING.format(name=p.name))
         if imports and p.secret_id:
             imported = await self._find_existing_secret(role.application_object_id, p.secret_id, p.client_secret)
             others = tuple(secret for secret in role.secrets if secret["key_id"] != p.secret_id)
@@ -106,6 +116,7 @@ class StaticRoleRoutes(CredentialRoutes):
             await self.rotate_static_secret(p.name, role)
         else:
             await self._reconcile_secrets(p.name, await self._store(p.name, role))
+        return warnings
 
     async def _find_existing_secret(self, application: str, key_id: str, text: str) -> StaticSecret:
         """Look up an existing secret of an application. Raises InvalidRequest if there is none with ``key_id``."""

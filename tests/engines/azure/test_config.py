@@ -150,3 +150,13 @@ async def test_deleting_the_configuration_during_a_rotation_is_logged(mount, cap
     await mount("delete", "config")
     await finish_rotation(mount)
     assert "may still be valid" in caplog.text
+
+
+@pytest.mark.parametrize(("settings", "warns"), [
+    ({"rotation_period": "48h", "root_password_ttl": "24h"}, True),
+    ({"rotation_schedule": "0 0 1 1 *"}, True),
+    ({"rotation_period": "24h", "root_password_ttl": "48h"}, False),
+])  # fmt: skip
+async def test_a_secret_that_expires_before_its_rotation_causes_a_warning(mount, settings, warns):
+    response = await mount.server.call("update", "azure/config", settings)
+    assert any("root_password_ttl" in warning for warning in response.warnings or ()) == warns

@@ -6,10 +6,12 @@ import asyncio
 import json
 
 import pytest
+from caveau.clouds.azure.api import AzureClient
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import ROLES, SCOPE
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
+from caveau.tests.support.problems import abandoned_leases
 
 
 async def issue(mount, role="web", **params):
@@ -208,3 +210,37 @@ async def test_a_404_from_a_proxy_fails_the_revocation(mount, monkeypatch, persi
             await mount.revoke(response.lease_id)
     await mount.revoke(response.lease_id)
     assert not mount.works(response.data)
+
+
+async def test_the_secrets_of_an_application_are_changed_one_at_a_time(mount, monkeypatch):
+    request, in_flight, overlaps = AzureClient.request, [], []
+
+    async def observe(self, method, *args, **options):
+        if method == "GET":
+            return await request(self, method, *args, **options)
+        overlaps.append(len(in_flight))
+        in_flight.append(method)
+        try:
+            return await request(self, method, *args, **options)
+        finally:
+            in_flight.pop()
+
+    application = mount.microsoft.directory.add_application("shop")
+    await mount("update", "roles/shop", application_object_id=application["id"])
+    monkeypatch.setattr(AzureClient, "request", observe)
+    await asyncio.gather(*(mount("read", "creds/shop") for _ in range(4)))
+    await mount.server.call("update", "sys/leases/revoke-prefix/azure/creds/shop", {"sync": True})
+    assert overlaps == [0] * 8
+
+
+async def test_a_secret_that_another_tenant_does_not_know_is_listed(mount, monkeypatch):
+    directory = mount.microsoft.directory
+    application = directory.add_application("shop")
+    await mount("update", "roles/shop", application_object_id=application["id"])
+    known, unknown = [await mount.server.call("read", "azure/creds/shop") for _ in range(2)]
+    monkeypatch.setattr("caveau.tests.auth.microsoft.TENANT", "other.example")
+    await mount.configure(tenant_id="other.example")
+    await mount.revoke(known.lease_id)
+    del directory.applications[application["id"]]
+    await mount.revoke(unknown.lease_id)
+    assert await abandoned_leases(mount.server) == [unknown.lease_id]

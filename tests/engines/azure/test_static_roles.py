@@ -166,3 +166,26 @@ async def test_an_old_secret_is_removed_later_if_azure_refuses_that_now(mount, s
 async def test_invalid_settings_are_rejected(mount, settings, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await mount("update", "static-roles/x", settings)
+
+
+async def test_a_shorter_period_applies_to_the_current_and_the_next_secret(mount, shop):
+    await mount("update", "static-roles/shop", application_object_id=shop["id"])
+    current = await mount("read", "static-creds/shop")
+    await mount("update", "static-roles/shop", rotation_period="24h")
+    assert (await mount("read", "static-creds/shop"))["secret_id"] == current["secret_id"]
+    for _ in range(2):
+        assert mount.works(current)
+        mount.server.clock.advance(86400 - 100)
+        await mount.server.reap()
+        mount.server.clock.advance(101)
+        await mount.server.reap()
+        assert not mount.works(current)
+        current = await mount("read", "static-creds/shop")
+    assert mount.works(current)
+    assert len(shop["passwordCredentials"]) == 2
+
+
+async def test_a_shorter_period_warns_without_seamless_rotation(mount, shop):
+    await mount("update", "static-roles/shop", application_object_id=shop["id"], seamless_rotation=False)
+    response = await mount.server.call("update", "azure/static-roles/shop", {"rotation_period": "24h"})
+    assert "rotate-role/shop" in response.warnings[0]
