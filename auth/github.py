@@ -6,11 +6,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import field, replace
 from typing import Annotated, Any
-from urllib.parse import quote
+from urllib.parse import quote, urlsplit
 
 import orjson
 
@@ -30,6 +30,10 @@ _DEFAULT_API_URL = "https://api.github.com/"
 _PAGE_SIZE, _MAX_PAGES = 100, 20
 _MAX_RESPONSE_BYTES = 4 << 20
 _DEFAULT_TEAM = "default"  # Every user gets the policies of this team.
+DEFAULT_USER_WARNING = (
+    "map/users/default applies only to the GitHub user named default, although Vault applies it to everyone. To give "
+    "policies to all members, write them to map/teams/default."
+)
 _TOKEN = re.compile(r"[\w.\-]{1,512}", re.ASCII)
 
 
@@ -140,9 +144,10 @@ class Github(ReadableConfig[Config]):
         return {"key": p.key} | ({} if policies == [] else {"value": ",".join(policies)})
 
     @update("map/{kind}/{key}")
-    async def write_map(self, req: Request, p: MapParams) -> None:
+    async def write_map(self, req: Request, p: MapParams) -> Response | None:
         """Set the policies of a team or user. The team "default" applies to every member."""
         req.storage.put(p.storage_key, encode_policies(p.value if "value" in p.given else None))
+        return Response(warnings=[DEFAULT_USER_WARNING]) if p.storage_key == "users/default" else None
 
     @delete("map/{kind}/{key}", loses="nothing")
     async def delete_map(self, req: Request, p: MapName) -> None:
@@ -211,17 +216,24 @@ class Github(ReadableConfig[Config]):
     async def _get_all_pages(self, config: Config, path: str, token: str) -> list[Any]:
         """Fetch all pages of a list. Raises LoginRefused or ServiceUnreachable on failure."""
         items: list[Any] = []
+        query = f"per_page={_PAGE_SIZE}"  # Vault omits the number of the first page, and mocks expect that.
         for page in range(1, _MAX_PAGES + 1):
-            # Vault omits it for the first page, and mocks expect that.
-            page_param = f"&page={page}" if page > 1 else ""
-            entries = await self._get_json(config, f"{path}?per_page={_PAGE_SIZE}{page_param}", token)
+            entries, links = await self._get(config, f"{path}?{query}", token)
             items += entries
-            if len(entries) < _PAGE_SIZE:
+            if "next" in links:
+                query = urlsplit(links["next"]).query  # The token is sent only to base_url, whatever the link's host.
+            elif not links and len(entries) >= _PAGE_SIZE:  # A proxy may have removed the header.
+                query = f"per_page={_PAGE_SIZE}&page={page + 1}"
+            else:
                 break
         return items
 
     async def _get_json(self, config: Config, path: str, token: str) -> Any:
-        """Send a GET request to GitHub and return the decoded JSON.
+        body, _ = await self._get(config, path, token)
+        return body
+
+    async def _get(self, config: Config, path: str, token: str) -> tuple[Any, Mapping[str, str]]:
+        """Send a GET request to GitHub, and return the decoded JSON and the URLs of the ``Link`` header.
 
         Raises ServiceUnreachable for temporary failures, and LoginRefused for other error responses.
         """
@@ -247,7 +259,7 @@ class Github(ReadableConfig[Config]):
             if response.status >= 500 or _Retries(0).is_temporary(response.status, response.body):
                 raise ServiceUnreachable("GitHub", problem)
             raise LoginRefused(problem)
-        return body
+        return body, response.links()
 
 
 @contextmanager

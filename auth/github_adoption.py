@@ -6,7 +6,7 @@ from ..framework import Engine
 from ..framework.adoption import NewMount, OldMount, skip_on_error
 from ..framework.wire import COMMA_STRINGS
 from .adoption import adopt_entry
-from .github import Config, encode_policies
+from .github import DEFAULT_USER_WARNING, Config, encode_policies
 
 _MAP_PREFIX = "struct/map/"
 
@@ -19,3 +19,5 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
         with skip_on_error(new, f"map/{name}"):
             value = old.json(key).get("value")
             await new.put(name.lower(), encode_policies(None if value is None else COMMA_STRINGS.parse(value)))
+            if name.lower() == "users/default":
+                new.warn(f"map/{name}", DEFAULT_USER_WARNING)

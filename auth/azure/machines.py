@@ -74,13 +74,14 @@ async def _is_other_machine(resources: Resources, source: str, named: str) -> bo
         return False
     if f"{source}/".startswith(f"{named}/"):
         return False
-    # The members of a flexible scale set are ordinary VMs in its resource group. Those that it has created are known by
-    # their names, so that the permission to read the scale set is enough.
+    # The members of a flexible scale set are ordinary VMs in its resource group. If the application may read only the
+    # scale set, the names that it generates are the only evidence.
     group, is_scale_set, name = named.partition("/virtualmachinescalesets/")
     if not (is_scale_set and source.startswith(f"{group}/virtualmachines/")):
         return True
-    is_generated = re.fullmatch(f"{re.escape(name)}_[0-9a-f]{{8}}", source.rpartition("/")[2])
-    return not is_generated and (await resources.get_scale_set_id(source)).lower() != named
+    if (scale_set := await resources.get_scale_set_id(source)) is not None:
+        return scale_set.lower() != named
+    return not re.fullmatch(f"{re.escape(name)}_[0-9a-f]{{8}}", source.rpartition("/")[2])
 
 
 def is_any_allowed(allowed: tuple[str, ...], *values: str) -> bool:

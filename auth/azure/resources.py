@@ -35,14 +35,14 @@ class Resources:
         path = f"/subscriptions/{subscription}/resourceGroups/{group}/providers/Microsoft.Compute/{kind}/{name}"
         return await self._fetch_resource(path, _COMPUTE_VERSION)
 
-    async def get_scale_set_id(self, machine_id: str) -> str:
-        """Return the ID of a virtual machine's flexible scale set, or "" if it has none or is not visible."""
+    async def get_scale_set_id(self, machine_id: str) -> str | None:
+        """Return the ID of a virtual machine's flexible scale set, "" if it has none, or None if it is not visible."""
         try:
             machine = await self._azure.request("GET", self._api, machine_id, {"api-version": _COMPUTE_VERSION})
         except ApiError as error:
             if error.upstream_status not in (403, 404):
                 raise
-            return ""
+            return None
         return str(machine.get("properties", {}).get("virtualMachineScaleSet", {}).get("id", ""))
 
     async def get_resource(self, subscription: str, group: str, id: str) -> Resource:

@@ -10,8 +10,9 @@ from ...framework.clock import Clock
 from ...framework.errors import InvalidRequest
 from ...framework.formats.web_tokens import WebToken
 from ...framework.records import record_class
+from ..jwt.claims import invalid_token
 from ..jwt.config import Config as Issuer
-from ..jwt.keysets import KeySet
+from ..jwt.keysets import KeyFetchError, KeySet
 from .instances import Instance
 
 _GOOGLE_ISSUERS = ("https://accounts.google.com", "accounts.google.com")
@@ -36,7 +37,7 @@ class Token:
 
 
 class TokenVerifier:
-    """Verifies login JWTs with public keys that are fetched from Google and cached."""
+    """Verifies login JWTs with public keys that are fetched from Google. Only Google's own keys are cached."""
 
     def __init__(self, api: str, clock: Clock) -> None:
         self._api, self._clock = api, clock
@@ -58,7 +59,13 @@ class TokenVerifier:
         if not _ACCOUNT.fullmatch(account):
             raise InvalidRequest("expected JWT to have 'sub' claim with service account id or email")
         path = "oauth2/v3/certs" if by_google else f"service_accounts/v1/jwk/{account}"
-        claims = await (await self._get_key_set(path)).verify(text)
+        keys = await self._get_key_set(path)
+        if not by_google:  # Deleting a service account's key is how a leak is ended, so no cached key may count.
+            try:
+                await keys.fetch()
+            except KeyFetchError as error:
+                raise invalid_token(f"the keys of the issuer cannot be fetched: {error}") from None
+        claims = await keys.verify(text)
         return Token(account, claims["exp"], by_google, _parse_instance(claims) if by_google else None)
 
     def _check_claims(self, claims: Mapping[str, Any], role: str) -> None:

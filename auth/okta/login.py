@@ -73,13 +73,16 @@ class OktaLogins(Members, ConfigRoutes):
         if not config.settings.allows(req.remote_address):
             raise PermissionDenied
         user = await req.once(lambda: self._authenticate(req, config, p))
-        policies, groups = await self.resolve_policies_and_groups(req.storage, p.username, user.groups or ())
+        internal = {"username": p.username, "password": p.password}
+        if user.login.lower() != p.username.lower() and await self.get_member(req.storage, "user", user.login):
+            internal["login"] = user.login  # Typing a short name must not evade the mapping of the full one.
+        policies, groups = await self._resolve_names(req.storage, internal, user)
         auth = config.settings.auth(
             req.remote_address,
             display_name=p.username,
             meta={"username": p.username, "policies": ",".join(policies)},
             alias_name=user.login,
-            internal={"username": p.username, "password": p.password},
+            internal=internal,
         )
         auth.policies += policies
         return Response(auth=replace(auth, group_aliases=groups), warnings=user.warnings)
@@ -89,8 +92,23 @@ class OktaLogins(Members, ConfigRoutes):
         config = await self._require_config(req.storage)
         p = LoginParams(username=auth.internal["username"], password=auth.internal["password"])
         user = await req.once(lambda: self._authenticate(req, config, p))
-        policies, groups = await self.resolve_policies_and_groups(req.storage, p.username, user.groups or ())
+        policies, groups = await self._resolve_names(req.storage, auth.internal, user)
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
+
+    def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
+        """Return the names whose mappings apply: the one that was typed, and possibly the full one."""
+        return (*super().login_account(internal), *filter(None, [internal.get("login")]))
+
+    async def _resolve_names(
+        self, storage: ReadView, internal: Mapping[str, Any], user: User
+    ) -> tuple[list[str], list[str]]:
+        """Return the policies and groups that the mappings of all names of a login give."""
+        all_policies, all_groups = set[str](), set[str]()
+        for name in self.login_account(internal):
+            policies, groups = await self.resolve_policies_and_groups(storage, name, user.groups or ())
+            all_policies.update(policies)
+            all_groups.update(groups)
+        return sorted(all_policies), sorted(all_groups)
 
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
@@ -98,7 +116,8 @@ class OktaLogins(Members, ConfigRoutes):
         config = await self.config(storage)
         if config is None:
             return None
-        return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
+        mapped = [policy for name in account for policy in await self.mapped_policies(storage, name, issued)]
+        return [*config.settings.token_policies, *mapped]
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}

@@ -36,6 +36,7 @@ class Google(Iam):
 
     def reset(self) -> None:
         super().reset()
+        self.signing_key_id = "1"  # of the published key of WEB
         self.busy: list[tuple[int, str]] = []  # queued rate limit errors
         self.watch: Callable[[str], None] = lambda step: None  # called before and after each change
         for email in (SERVER, WEB):
@@ -69,7 +70,8 @@ class Google(Iam):
         path = unquote(urlsplit(request.path).path)
         public = {"/oauth2/v3/certs": self.google_key, f"/service_accounts/v1/jwk/{WEB}": self.web}
         if path in public:
-            return {"keys": [json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(public[path].public_key())) | {"kid": "1"}]}
+            key = json.loads(jwt.algorithms.RSAAlgorithm.to_jwk(public[path].public_key()))
+            return {"keys": [key | {"kid": self.signing_key_id if WEB in path else "1"}]}
         if path == "/computeMetadata/v1/instance/service-accounts/default/token":
             if request.headers["Metadata-Flavor"] != "Google":
                 raise ErrorResponse(403, {})

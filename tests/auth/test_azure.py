@@ -26,7 +26,7 @@ def microsoft():
     with only_loopback(), azure() as cloud:
         cloud.add(f"{GROUP}/Microsoft.Compute/virtualMachines/web-1", "oid-1", "oid-2")
         cloud.add(f"{GROUP}/Microsoft.Compute/virtualMachineScaleSets/web", "oid-3")
-        for name, scale_set in (("attached", "web"), ("web_dev_1a2b3c4d", "web_dev")):
+        for name, scale_set in (("attached", "web"), ("web_dev_1a2b3c4d", "web_dev"), ("web_0123abcd", "other")):
             properties = {"virtualMachineScaleSet": {"id": f"{SCALE_SET}/{scale_set}"}}
             cloud.add(f"{VM}/{name}", name, "oid-3", properties=properties)
         cloud.add(f"{GROUP}/Microsoft.Web/sites/api", "oid-4")
@@ -247,6 +247,7 @@ async def test_the_server_calls_azure_with_its_managed_identity(server, microsof
     ("oid-3", f"{VM}/web_1a2b3c4d", {"vmss_name": "web"}, True),
     ("oid-3", f"{VM}/attached", {"vmss_name": "web"}, True),
     ("oid-3", f"{VM}/web_dev_1a2b3c4d", {"vmss_name": "web"}, False),
+    ("oid-3", f"{VM}/web_0123abcd", {"vmss_name": "web"}, False),
     ("oid-3", f"{VM}/unknown", {"vmss_name": "web"}, False),
     ("oid-3", f"{VM}/web-1", {"vmss_name": "web"}, False),
     ("oid-4", f"{GROUP}/Microsoft.Web/sites/api/slots/a", {"resource_id": f"{GROUP}/Microsoft.Web/sites/api"}, True),

@@ -314,3 +314,11 @@ async def test_a_token_in_the_standard_format_may_be_from_an_instance(server, cl
     with pytest.raises(InvalidRequest, match="denies identity tokens"):
         await login(server, body["jwt"])
     await login(server, cloud.signed())
+
+
+async def test_a_deleted_key_is_rejected_immediately(server, cloud, monkeypatch):
+    await write_role(server, type="iam", bound_service_accounts=WEB)
+    await login(server, cloud.signed())
+    monkeypatch.setattr(cloud, "signing_key_id", "2")
+    with pytest.raises(InvalidRequest, match="no known key"):
+        await login(server, cloud.signed())

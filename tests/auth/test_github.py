@@ -20,6 +20,7 @@ class Github:
             "ghp_bob": ("bob", [OTHER], []),
             "ghp_many": ("many", [HOUSE], [(f"t{n}", f"t{n}", HOUSE) for n in range(130)]),
         }
+        self.page_size, self.sends_links = 100, True
         self.limited = False  # whether the hourly rate limit is exhausted
         self.throttled_requests = 0  # number of upcoming requests that hit the secondary rate limit
         self.elsewhere = None  # the response of a server that is not GitHub
@@ -47,7 +48,11 @@ class Github:
             "/user/orgs": user[1],
             "/user/teams": [{"name": name, "slug": slug, "organization": org} for name, slug, org in user[2]],
         }
-        return {"login": user[0]} if path == "/user" else entries[path][100 * (page - 1) : 100 * page]
+        if path == "/user":
+            return {"login": user[0]}
+        if self.sends_links and len(entries[path]) > self.page_size * page:
+            request.link = f'<https://github.invalid{path}?per_page=100&page={page + 1}>; rel="next"'
+        return entries[path][self.page_size * (page - 1) : self.page_size * page]
 
 
 @pytest.fixture(scope="module")
@@ -179,3 +184,17 @@ async def test_invalid_configurations_are_rejected(server, github):
                             ({"organization": "none"}, "cannot be looked up")):  # fmt: skip
         with pytest.raises(InvalidRequest, match=problem):
             await server.call("update", MOUNT + "config", values)
+
+
+@pytest.mark.parametrize(("page_size", "sends_links"), [(30, True), (100, False)])
+async def test_teams_on_the_last_page_count(server, github, monkeypatch, page_size, sends_links):
+    monkeypatch.setattr(github, "page_size", page_size)
+    monkeypatch.setattr(github, "sends_links", sends_links)
+    await server.call("update", MOUNT + "map/teams/t129", {"value": "last"})
+    assert "last" in (await login(server, "ghp_many"))["token_policies"]
+
+
+async def test_the_user_default_is_not_everyone(server):
+    response = await server.call("update", MOUNT + "map/users/Default", {"value": "all"})
+    assert "map/teams/default" in response.warnings[0]
+    assert "all" not in (await login(server))["token_policies"]

@@ -327,3 +327,22 @@ async def test_the_configuration(server, okta):
     assert "bypass_okta_mfa is set" in (await server.call("update", "auth/old/config", old)).warnings[0]
     data = (await server.call("read", "auth/old/config")).data
     assert (data["org_name"], data["base_url"], data["ttl"]) == ("acme", "oktapreview.com", 3600)
+
+
+async def test_a_short_name_gets_the_mappings_of_both_names(server):
+    await server.call("update", MOUNT + "users/ann", {"policies": "short"})
+    earlier = (await login(server, "ann")).auth
+    await server.call("update", MOUNT + f"users/{NAME}", {"policies": "full"})
+    auth = (await login(server, "ann")).auth
+    assert auth["policies"] == ("default", "full", "short")
+    for token in (earlier, auth):
+        await server.call("update", "auth/token/renew-self", token=token["client_token"])
+    assert (await login(server)).auth["policies"] == ("default", "full")
+
+
+async def test_a_short_name_does_not_evade_the_lockout(server):
+    for _ in range(5):
+        await assert_rejected(server, "Authentication failed", password="wrong")
+    await assert_rejected(server, None, PermissionDenied, username="ann")
+    server.clock.advance(3600)
+    assert (await login(server, "ann")).auth

@@ -14,6 +14,7 @@ from ....framework.clock import Clock
 from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
 from ....framework.metrics import Counter, Metrics
 from ....framework.records import record_class
+from ....framework.toolkit.hosted import HostedEngine
 from ....framework.toolkit.limits import min_limit
 from ....storage.prefix import PrefixView
 from ....storage.transaction import mark_as_login
@@ -26,7 +27,7 @@ from ..requests.routing import Routing
 from ..tokens.entry import ACCOUNT, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser
-from .lockout import Lockout, LockoutSite
+from .lockout import Lockout, LockoutSite, lockout_name
 
 _TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
             2592000: "30d", math.inf: "+Inf"}  # fmt: skip
@@ -117,6 +118,7 @@ class Logins:
                 await lockout.record_failure(self._site, mount, name, known=error.known)
             raise
         lockout.check(mount, name)  # concurrent guesses must not bypass the lockout, even if one is correct
+        lockout.check(mount, _full_name(name, result))
         await lockout.record_success(self._site, mount, name)
         return result
 
@@ -160,7 +162,9 @@ class Logins:
         granted = calculate_ttl(wanted=increment, default=auth.ttl or default, system_max=maximum, max_ttl=auth.max_ttl,
                      explicit_max=min_limit(entry.explicit_max_ttl, auth.explicit_max_ttl), period=auth.period,
                      start=entry.creation_time, now=now)  # fmt: skip
-        return entry._replace(period=auth.period), granted
+        # External plugins may update it, as in Vault. Other auth methods need not even return it.
+        internal = auth.internal if isinstance(mount.engine, HostedEngine) else entry.internal
+        return entry._replace(period=auth.period, internal=internal), granted
 
     async def identity_policies(self, req: CoreRequest, entry: TokenEntry) -> tuple[str, ...]:
         """Return the policies that a token of this namespace gets from its entity and groups."""
@@ -189,6 +193,13 @@ class Logins:
         else:  # nothing is stored for it, and the counter alone must not cause a commit
             req.after_commit.append(partial(_count, counter))
             req.logical_request.outcome.issues_batch_token = True
+
+
+def _full_name(name: str, result: Any) -> str:
+    """Return the account's name with its domain, if the auth method has accepted ``name`` as the short form of that."""
+    auth = result.auth if isinstance(result, Response) else None
+    alias = auth.alias_name if isinstance(auth, Auth) else ""
+    return alias if lockout_name(alias.rpartition("@")[0]) == lockout_name(name) else name
 
 
 def token_type(required: str | None, chosen: str) -> str:

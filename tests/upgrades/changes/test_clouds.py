@@ -11,7 +11,7 @@ from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 from caveau.tests.engines.aws.conftest import POLICY
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.released import V0_8, V0_9
 
 from .comparison import compared_with
 
@@ -95,3 +95,56 @@ def test_the_sts_path_of_an_updated_legacy_role_issues_no_iam_user(release, api)
         credentials = api.read("aws/sts/old")
     with release.fixed():
         assert credentials["session_token"]
+
+
+@compared_with(V0_9)
+def test_a_deleted_service_account_key_does_not_log_in(release, api):
+    with google() as cloud:
+        api.write("sys/auth/gcp", {"type": "gcp"})
+        configure_google(api, cloud, "auth/gcp")
+        api.write("auth/gcp/role/r", {"type": "iam", "bound_service_accounts": WEB})
+        login = {"role": "r", "jwt": cloud.signed()}
+        for _ in range(2):  # harmless: a key that exists
+            api.write("auth/gcp/login", login, "")
+        cloud.signing_key_id = "2"
+        reply = api.call("POST", "auth/gcp/login", login, "")
+    with release.fixed():
+        assert not reply.ok
+
+
+@compared_with(V0_9)
+def test_the_name_of_an_azure_machine_does_not_make_it_a_member_of_a_scale_set(release, api):
+    with azure() as cloud:
+        cloud.add(MACHINES.replace("virtualMachines", "virtualMachineScaleSets/web"), "oid-1", "shared")
+        cloud.add(f"{MACHINES}/web_0123abcd", "oid-2", "shared")
+        endpoints = dict.fromkeys(("login_endpoint", "management_endpoint", "graph_endpoint"), cloud.address)
+        client = {"tenant_id": TENANT, "resource": RESOURCE, "client_id": CLIENT, "client_secret": "s3cret"}
+        api.write("sys/auth/azure", {"type": "azure"})
+        api.write("auth/azure/config", client | endpoints)
+        api.write("auth/azure/role/r", {"bound_scale_sets": "web"})
+        login = {"role": "r", "subscription_id": "sub-1", "resource_group_name": "shop", "vmss_name": "web"}
+        invisible_member = cloud.token("shared", xms_az_rid=f"{MACHINES}/web_11112222")
+        api.write("auth/azure/login", login | {"jwt": invisible_member}, "")  # harmless
+        token = cloud.token("shared", xms_az_rid=f"{MACHINES}/web_0123abcd")
+        reply = api.call("POST", "auth/azure/login", login | {"jwt": token}, "")
+    with release.fixed():
+        assert not reply.ok
+
+
+@compared_with(V0_9)
+def test_a_revocation_deletes_only_the_iam_user_of_its_lease(release, api):
+    with aws() as cloud:
+        keys = {"access_key": cloud.server.access_key, "secret_key": cloud.server.secret_key}
+        endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), cloud.endpoint)
+        api.write("sys/mounts/aws", {"type": "aws"})
+        api.write("aws/config/root", keys | endpoints | {"username_template": "vault-web"})
+        api.write("aws/roles/web", {"credential_type": "iam_user", "policy_document": json.dumps(POLICY)})
+        first = api.write("aws/creds/web").body["lease_id"]
+        del cloud.iam.users["vault-web"]
+        second = api.write("aws/creds/web").body["lease_id"]
+        api.write("sys/leases/revoke", {"lease_id": first, "sync": True})
+        is_kept = "vault-web" in cloud.iam.users
+        api.write("sys/leases/revoke", {"lease_id": second, "sync": True})  # harmless
+        assert "vault-web" not in cloud.iam.users
+    with release.fixed():
+        assert is_kept
