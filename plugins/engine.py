@@ -103,6 +103,10 @@ class PluginEngine(HostedEngine):
             await wait_at_most(_UNSEAL_WAIT_SECONDS, self._start_attempted)
             self._tasks.spawn(self._run_periodic_tasks())
 
+    @property
+    def running_sha256(self) -> str:
+        return self._instance.spec.sha256
+
     def reload(self) -> None:
         self._instance.stop_sharing_process()
 
@@ -211,7 +215,8 @@ class PluginEngine(HostedEngine):
         if response is None or returned is None:
             raise InvalidRequest(f"the plugin {self._instance.spec.name} did not renew the token")
         renewed: Auth = response.auth
-        return replace(renewed, group_aliases=renewed_groups(sent, returned))
+        internal = auth.internal if renewed.internal["internal"] is None else {**auth.internal, **renewed.internal}
+        return replace(renewed, group_aliases=renewed_groups(sent, returned), internal=internal)
 
     async def _forward(self, req: Request) -> Response | None:
         """Let the plugin handle a client's request."""

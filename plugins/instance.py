@@ -127,6 +127,7 @@ class PluginInstance:
         """Acquire a plugin process from the pool and set up this instance in it. Release the process on failure."""
         try:
             await self._release_process()
+            self.spec = self._pool.latest(self.spec)
             self._process = await self._pool.acquire(self.spec)
             self._multiplex_id = str(uuid4()) if self._process.multiplexed else ""
             try:

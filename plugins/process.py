@@ -206,9 +206,18 @@ class ProcessPool:
         self._reference_counts: dict[PluginProcess, int] = {}
         self._shared: dict[PluginSpec, PluginProcess] = {}
         self._start_locks = NamedLocks()
+        self._registered: dict[tuple[str, str, str], PluginSpec] = {}
 
     def __len__(self) -> int:
         return len(self._reference_counts)
+
+    def register(self, spec: PluginSpec) -> None:
+        """Note what the catalog now says about a version of a plugin. Running processes are not affected."""
+        self._registered[spec.kind, spec.name, spec.version] = spec
+
+    def latest(self, spec: PluginSpec) -> PluginSpec:
+        """Return the latest registration of the same version of a plugin."""
+        return self._registered.get((spec.kind, spec.name, spec.version), spec)
 
     async def acquire(self, spec: PluginSpec) -> PluginProcess:
         """Return a process for a new instance, starting one if needed. Raises InvalidRequest and PluginNotStarted."""

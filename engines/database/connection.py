@@ -54,6 +54,8 @@ class Connection(AutomatedRotation):
     details: Mapping[str, Any] = field(default_factory=dict, repr=False)
     # Whether to verify the connection before changes are stored.
     verify_connection: bool = later_field(True, ignorable=True)
+    # Whether ``plugin_version`` names a registered plugin. Built-in plugins accept and ignore any version.
+    is_external: bool = later_field(False, ignorable=True)
 
     @classmethod
     def load(cls, raw: bytes) -> Connection:

@@ -190,6 +190,10 @@ class ConnectionRoutes(LeftoverRoutes):
         For ``new``, see ``System.database_plugin``. Raises InvalidRequest if the settings are invalid.
         """
         registered = await self.system.database_plugin(connection.plugin_name, connection.plugin_version, new=new)
+        if registered is None and connection.is_external:  # A built-in plugin of that name is no substitute.
+            raise InvalidRequest(
+                f"plugin not found in the catalog: {connection.plugin_name}, version={connection.plugin_version}"
+            )
         if registered is None:
             return await asyncio.to_thread(
                 open_server, connection.plugin_name, connection.details, self.context.files
@@ -281,6 +285,8 @@ class ConnectionRoutes(LeftoverRoutes):
         )
         if not connection.plugin_name:
             raise InvalidRequest("empty plugin name")
+        if (connection.plugin_name, connection.plugin_version) != (old.plugin_name, old.plugin_version):
+            connection = replace(connection, is_external=False)
         connection = self._schedule_root_rotation(old, connection)
         if "password" in details:
             self.root.pending.clear(req.storage, p.name)
@@ -316,7 +322,7 @@ class ConnectionRoutes(LeftoverRoutes):
         except InvalidRequest as error:
             raise InvalidRequest(f"error creating database object: {error}") from None
         if server.version:  # Pin the version, so that one registered later must be selected explicitly.
-            connection = replace(connection, plugin_version=server.version)
+            connection = replace(connection, plugin_version=server.version, is_external=True)
         if server.details_to_store is not None:  # Keep the stored password: an interrupted rotation is completed later.
             unchanged = {name: value for name, value in connection.details.items() if name == "password"}
             connection = replace(connection, details={**server.details_to_store, **unchanged})
@@ -385,7 +391,8 @@ class ConnectionRoutes(LeftoverRoutes):
         installed, failures = await asyncio.to_thread(is_installed, plugin_name), []
         for name, connection in connections.items():
             try:
-                if not installed or await self.system.database_plugin(plugin_name, connection.plugin_version):
+                is_external = connection.is_external or not installed
+                if is_external or await self.system.database_plugin(plugin_name, connection.plugin_version):
                     _, server = await self.connect(name)
                     if isinstance(server, HostedServer):
                         await server.start()

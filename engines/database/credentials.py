@@ -17,7 +17,7 @@ from ..stored_roles import RoleName
 from .connection_routes import ConnectionRoutes
 from .credential_types import check_support, issue_client_certificate, to_database_credential
 from .roles import DatabaseRoles, Role
-from .servers import Credential, DatabaseServer, PluginRolledBack, Refused
+from .servers import Credential, DatabaseServer, HostedServer, PluginRolledBack, Refused
 
 _log = logging.getLogger(__name__)
 _TRUNCATED_WARNING = "the username was shortened to {longest} bytes: use truncate in its template"
@@ -107,10 +107,12 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
         internal: Mapping[str, Any],
     ) -> str:
         """Create a user through a plugin that chooses the username itself, and return the username."""
+        # The method of a Python plugin has no such parameter.
+        rollback = {"rollback_statements": internal["rollback_statements"]} if isinstance(server, HostedServer) else {}
         async with self.system.intend("unnamed", {name: internal[name] for name in ("db_name", "role")}) as intent:
             try:
                 username = await server.create_with_generated_name(
-                    statements, fields["DisplayName"], fields["RoleName"], credential, expiration
+                    statements, fields["DisplayName"], fields["RoleName"], credential, expiration, **rollback
                 )
             except PluginRolledBack:
                 await self.system.transact(_no_op, settles=intent)

@@ -35,6 +35,7 @@ class NewUserRequest(Message):
     password: str = field(2)
     expiration: Timestamp = field(3)
     statements: Statements = field(4)
+    rollback_statements: Statements = field(5)
     credential_type: int = field(6)
     public_key: str = field(7)  # PEM
     subject: str = field(8)

@@ -18,6 +18,7 @@ from ...framework.metrics import Counter, Timing
 from ...framework.recent_cache import RecentCache
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, later_field, to_stored, tuples
+from ...framework.toolkit.hosted import HostedEngine
 from ...framework.vault_types import no_problem
 from ...framework.wire import BOOL, COMMA_STRINGS, MAP, STRING, Wire, parse_duration, whole_seconds
 from ...storage.prefix import PrefixView
@@ -305,7 +306,8 @@ class Mount:
         return result if isinstance(result, Response) else Response(data=result)
 
     def without_engine(self) -> MountInfo:
-        return MountInfo(self.entry, type(self.engine), self.prefix, self.point, self.version, self.sha256)
+        sha256 = (isinstance(self.engine, HostedEngine) and self.engine.running_sha256) or self.sha256
+        return MountInfo(self.entry, type(self.engine), self.prefix, self.point, self.version, sha256)
 
     def with_entry(self, entry: MountEntry) -> Mount:
         """Return a copy of the mount with another entry and the same engine."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from ...framework import Auth, Context, Lease, Request
@@ -110,9 +111,16 @@ class RegisteredPlugins:
         chosen = plugin.select_version("" if plugin.pinned is not None else normalize_version(version))
         return None if builtin is not None and not chosen else (*await self._locate(plugin, chosen), denial)
 
+    async def registered(self, kind: Kind, name: str, version: str, registration: catalog.PluginRegistration) -> None:
+        """Use a committed registration whenever a process of that version has to be started again."""
+        with suppress(InvalidRequest):  # The binary has just been removed, which the next start reports.
+            await self._locate(catalog.CatalogEntry(kind, name, {version: registration}), version)
+
     async def _locate(self, plugin: catalog.CatalogEntry, version: str) -> tuple[PluginSpec, ProcessPool]:
         """Locate a plugin's binary and load the process pool, in a thread because both may block."""
-        return await asyncio.to_thread(lambda: (self.directory.plugin_spec(plugin, version), self.process_pool))
+        spec, pool = await asyncio.to_thread(lambda: (self.directory.plugin_spec(plugin, version), self.process_pool))
+        pool.register(spec)
+        return spec, pool
 
 
 class OutOfService(HostedEngine):

@@ -36,6 +36,7 @@ class RegisterParams(Params):
     download: Annotated[bool, Field("Whether the server downloads the plugin.")] = False
 
 
+_KV_WARNING = "mounts of the type kv always use the built-in engine: register the plugin under another name to use it"
 # Auth plugins are started in the same way as secrets plugins, so they need no probe of their own.
 _PROBED_KINDS: tuple[Kind, ...] = ("secret", "database")
 
@@ -101,6 +102,8 @@ async def detect_type_and_version(
             )
         type_mismatch = kind is not None and info.kind not in (kind, None)
         warnings = [f"the plugin is of type {info.kind}, not {kind}"] if type_mismatch else []
+        is_kv = (kind or info.kind, name) == ("secret", "kv")
+        warnings += [_KV_WARNING] * is_kv
         return kind or info.kind or candidate, version or reported, warnings
     if kind is None:
         raise InvalidRequest(f"failed to detect the plugin type: register it at TYPE/{name[:64]} ({last_error})")

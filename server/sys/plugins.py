@@ -202,6 +202,7 @@ class PluginRoutes(RouteGroup):
         await catalog.register(root_view(req), plugin_kind, p.name, version, registration)
 
         async def enable() -> None:
+            await self.namespaces.plugins.registered(plugin_kind, p.name, version, registration)
             for tenant in self.namespaces.tenants():
                 await kept_mounts.enable(tenant.store, tenant.routing, tenant.mounts)
 

@@ -152,3 +152,12 @@ async def test_a_lease_is_not_renewed_if_the_plugin_returns_nothing(server):
     with pytest.raises(CaveauError, match="did not renew"):
         await server.call("update", "sys/leases/renew", {**lease, "increment": "2h"})
     assert (await server.call("update", "sys/leases/lookup", lease)).data["ttl"] <= 3600
+
+
+async def test_a_renewal_stores_the_internal_data_of_the_plugin(server, guest):
+    write, log_in = guest
+    await write(renewal="once")
+    auth = await log_in()
+    await renew(server, auth)
+    with pytest.raises(CaveauError, match="already extended"):
+        await renew(server, auth)

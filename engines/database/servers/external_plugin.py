@@ -99,8 +99,9 @@ class ExternalPluginServer(HostedServer):
         )
 
     async def create_with_generated_name(
-        self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float
-    ) -> str:
+        self, statements: Sequence[str], display_name: str, role: str, credential: Credential, expiration: float,
+        rollback_statements: Sequence[str] = (),
+    ) -> str:  # fmt: skip
         """Have the plugin create a user, and return the username that it generated from ``display_name`` and ``role``.
         Raises DatabaseFailed if it returns none.
         """
@@ -109,6 +110,7 @@ class ExternalPluginServer(HostedServer):
             password=credential.password,
             expiration=Timestamp.from_seconds(expiration),
             statements=database.Statements(commands=statements),
+            rollback_statements=database.Statements(commands=rollback_statements),
             credential_type=_credential_type(credential),
             public_key=credential.public_key,
             subject=credential.subject,

@@ -176,6 +176,11 @@ func (m *method) renew(ctx context.Context, req *logical.Request, _ *framework.F
 		if req.Auth.Alias.Metadata["house"] != "ours" {
 			return nil, errors.New("the guest is from another house")
 		}
+	case "once":
+		if req.Auth.InternalData["renewed"] != nil {
+			return nil, errors.New("the stay was already extended")
+		}
+		response.Auth.InternalData["renewed"] = true
 	case "look up groups":
 		response.Auth.GroupAliases = stored.groups()
 	}

@@ -46,6 +46,8 @@ func (f *fileDatabase) NewUser(_ context.Context, req dbplugin.NewUserRequest) (
 		switch statement {
 		case "refuse":
 			return dbplugin.NewUserResponse{}, errors.New("syntax error near " + req.Password)
+		case "roll back":
+			return dbplugin.NewUserResponse{}, fmt.Errorf("rolled back with %v", req.RollbackStatements.Commands)
 		case "hang": // the user exists, but the response never arrives
 			if err := f.write(name, req.Password); err != nil {
 				return dbplugin.NewUserResponse{}, err

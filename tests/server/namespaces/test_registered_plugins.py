@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import os
 import shutil
 import signal
@@ -14,6 +15,7 @@ from caveau.server.mounts import catalog
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
 from caveau.tests.support.problems import appears
+from caveau.tests.support.waiting import eventually
 
 pytestmark = pytest.mark.peer
 
@@ -295,3 +297,60 @@ async def test_a_reload_restarts_a_database_plugin_or_says_why_it_cannot(server,
     await server.call("delete", "sys/plugins/catalog/database/folder", {"version": "v1.0.0"})
     with pytest.raises(InvalidRequest, match="not found in the catalog"):
         await server.call("update", "database/reload/folder")
+
+
+async def test_a_hung_auth_plugin_does_not_delay_the_revocation_of_its_tokens(server, program):
+    await register(server, program, "auth/guests")
+    await server.call("update", "sys/auth/guests", {"type": "guests"})
+    await server.call("update", "auth/guests/guest/ann", {"password": "x"})
+    token = (await server.call("update", "auth/guests/login/ann", {"password": "x"}, token="")).auth["client_token"]
+    (hung,) = server.tenant.namespaces.plugins.process_pool._reference_counts
+    os.kill(hung.pid, signal.SIGSTOP)
+    disabling = asyncio.create_task(server.call("delete", "sys/auth/guests"))
+    try:
+        async with asyncio.timeout(30):  # shorter than a call to the plugin may take
+            while await server.tenant.tokens.lookup(server.tenant.store, token) is not None:  # noqa: ASYNC110
+                await asyncio.sleep(0.01)
+        assert not disabling.done()
+    finally:
+        os.kill(hung.pid, signal.SIGCONT)
+        await disabling
+
+
+async def test_a_plugin_that_has_crashed_restarts_from_its_current_registration(server, program, directory):
+    def upgrade():
+        binary = (directory / "rooms").read_bytes() + b"new"
+        (directory / "new").write_bytes(binary)
+        shutil.copymode(directory / "rooms", directory / "new")
+        (directory / "new").replace(directory / "rooms")
+        return hashlib.sha256(binary).hexdigest()
+
+    await server.call("update", "sys/plugins/catalog/secret/rooms", {"command": "rooms", "sha256": program.sha256})
+    await server.call("update", "sys/mounts/rooms", {"type": "rooms"})
+    sha256 = await asyncio.to_thread(upgrade)
+    await server.call("update", "sys/plugins/catalog/secret/rooms", {"command": "rooms", "sha256": sha256})
+    assert (await read_mount(server))["running_sha256"] == program.sha256
+    (process,) = server.tenant.namespaces.plugins.process_pool._reference_counts
+    os.kill(process.pid, signal.SIGKILL)
+    await eventually(lambda: not process.alive)
+    await server.call("update", "rooms/room/x", {"floor": 1})
+    assert (await read_mount(server))["running_sha256"] == sha256
+
+
+async def test_a_deregistered_database_override_does_not_become_the_built_in_plugin(server, program, directory):
+    name = "postgresql-database-plugin"
+    await register(server, program, f"database/{name}", version="v1.0.0")
+    await server.call("update", "sys/mounts/database", {"type": "database"})
+    await server.call("update", "database/config/files", {"plugin_name": name, "folder": str(directory)})
+    await server.call("delete", f"sys/plugins/catalog/database/{name}", {"version": "v1.0.0"})
+    with pytest.raises(InvalidRequest, match="not found in the catalog"):
+        await server.call("update", f"database/reload/{name}")
+    built_in = {"plugin_version": "", "connection_url": "postgres://127.0.0.1/db", "verify_connection": False}
+    await server.call("update", "database/config/files", built_in)
+
+
+async def test_registering_a_plugin_as_kv_warns_that_it_is_not_used(server, program):
+    response = await server.call(
+        "update", "sys/plugins/catalog/secret/kv", {"command": "rooms", "sha256": program.sha256}
+    )
+    assert "always use the built-in engine" in response.warnings[0]

@@ -5,7 +5,7 @@ import shutil
 import pytest
 from caveau.tests.plugins.building import rooms
 from caveau.tests.support.peers import caveau_server
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.released import V0_8, V0_9
 
 from .comparison import Api, compared_with
 
@@ -70,3 +70,19 @@ def test_harmless_neighbours(api):
         assert (renewed["lease_duration"], renewed["policies"]) == (300, ["default", "visitor"])
 
     api.write("sys/plugins/reload/database/p")  # although the database is unreachable
+
+
+@compared_with(V0_9)
+def test_a_deregistered_override_does_not_become_the_built_in_plugin(release, api, tmp_path):
+    name = "postgresql-database-plugin"
+    settings = {"plugin_name": name, "plugin_version": "v1.0.0", "verify_connection": False}
+    settings |= {"connection_url": "postgres://127.0.0.1/db", "folder": str(tmp_path)}
+    api.write("db/config/built-in", settings)  # harmless: a version that was never registered
+    api.write(f"db/reload/{name}")
+    registration = {"command": "rooms database", "sha256": rooms().sha256, "version": "v1.0.0"}
+    api.write(f"sys/plugins/catalog/database/{name}", registration)
+    api.write("db/config/override", settings)
+    api.require("DELETE", f"sys/plugins/catalog/database/{name}?version=v1.0.0")
+    reply = api.call("POST", f"db/reload/{name}")
+    with release.fixed():
+        assert not reply.ok

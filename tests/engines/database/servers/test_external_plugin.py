@@ -238,3 +238,9 @@ async def test_connections_are_reset_when_their_plugin_is_reloaded(files, path, 
     monkeypatch.setattr(ConnectionRoutes, "_close_all", lambda _, name: closed.append(name))
     assert not (await files.server.call("update", f"sys/plugins/reload/{path}", data)).warnings
     assert "files" in closed
+
+
+async def test_plugin_gets_the_rollback_statements(files):
+    await files("update", "roles/app", creation_statements=["roll back"], rollback_statements=["undo"])
+    with pytest.raises(PluginRolledBack, match=r"rolled back with \[undo\]"):
+        await files("read", "creds/app")
