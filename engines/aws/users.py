@@ -103,10 +103,10 @@ async def _is_other_user(api: AwsApi[RootConfig], name: str, user_id: str) -> bo
     try:
         user = await api.iam("GetUser", UserName=name)
     except AwsError as error:
-        if error.code == "AccessDenied":  # A revocation must not depend on this permission.
+        if error.code in ("AccessDenied", NO_SUCH_ENTITY):  # Neither the permission nor a delay may stop a revocation.
             return False
         raise
-    return user.findtext("User/UserId") != user_id
+    return user.findtext("User/UserId", "") not in ("", user_id)
 
 
 async def _remove_if_exists(api: AwsApi[RootConfig], action: str, name: str, **part: str) -> None:

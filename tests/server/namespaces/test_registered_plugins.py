@@ -345,7 +345,7 @@ async def test_a_deregistered_database_override_does_not_become_the_built_in_plu
     await server.call("delete", f"sys/plugins/catalog/database/{name}", {"version": "v1.0.0"})
     with pytest.raises(InvalidRequest, match="not found in the catalog"):
         await server.call("update", f"database/reload/{name}")
-    built_in = {"plugin_version": "", "connection_url": "postgres://127.0.0.1/db", "verify_connection": False}
+    built_in = {"plugin_version": "", "connection_url": "postgres://u:p@127.0.0.1:1/db", "verify_connection": False}
     await server.call("update", "database/config/files", built_in)
 
 

@@ -6,7 +6,7 @@ import json
 
 import pytest
 from caveau.tests.auth.amazon import ENVIRONMENT, aws
-from caveau.tests.auth.google import WEB, google
+from caveau.tests.auth.google import SERVER, WEB, google
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 from caveau.tests.engines.aws.conftest import POLICY
@@ -146,5 +146,24 @@ def test_a_revocation_deletes_only_the_iam_user_of_its_lease(release, api):
         is_kept = "vault-web" in cloud.iam.users
         api.write("sys/leases/revoke", {"lease_id": second, "sync": True})  # harmless
         assert "vault-web" not in cloud.iam.users
+    with release.fixed():
+        assert is_kept
+
+
+@compared_with(V0_9)
+def test_an_interrupted_rotation_keeps_the_key_of_somebody_else(release, api):
+    def be_faster(step):
+        cloud.watch = lambda step: None
+        cloud.add_key(SERVER, "theirs")
+        raise ConnectionError
+
+    with google() as cloud:
+        api.write("sys/mounts/gcp", {"type": "gcp"})
+        configure_google(api, cloud, "gcp")
+        cloud.watch = be_faster
+        api.call("POST", "gcp/config/rotate-root")
+        api.call("DELETE", "sys/mounts/gcp")  # waits for the cleanup
+        is_kept = cloud.keys[SERVER].pop("theirs", None)
+        api.require("DELETE", "sys/mounts/gcp")  # harmless: no key is in doubt
     with release.fixed():
         assert is_kept

@@ -76,7 +76,7 @@ def test_harmless_neighbours(api):
 def test_a_deregistered_override_does_not_become_the_built_in_plugin(release, api, tmp_path):
     name = "postgresql-database-plugin"
     settings = {"plugin_name": name, "plugin_version": "v1.0.0", "verify_connection": False}
-    settings |= {"connection_url": "postgres://127.0.0.1/db", "folder": str(tmp_path)}
+    settings |= {"connection_url": "postgres://u:p@127.0.0.1:1/db", "folder": str(tmp_path)}
     api.write("db/config/built-in", settings)  # harmless: a version that was never registered
     api.write(f"db/reload/{name}")
     registration = {"command": "rooms database", "sha256": rooms().sha256, "version": "v1.0.0"}

@@ -1,0 +1,38 @@
+"""Okta logins with the short form of a username."""
+
+import pytest
+from caveau.tests.auth.test_okta import NAME, okta  # noqa: F401
+from caveau.tests.support.peers import caveau_server
+from caveau.tests.support.released import V0_9
+
+from .comparison import Api, compared_with
+
+pytestmark = pytest.mark.heavy
+
+
+@pytest.fixture
+def api(release, okta, tmp_path, monkeypatch):  # noqa: F811
+    (tmp_path / "ca.pem").write_text(okta.trusted)
+    monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "ca.pem"))
+    with caveau_server(program=release.command) as server:
+        api = Api(server)
+        api.write("sys/auth/okta", {"type": "okta"})
+        api.write("auth/okta/config", okta.place)
+        yield api
+
+
+@compared_with(V0_9)
+def test_a_short_name_evades_neither_the_mapping_nor_the_lockout(release, api):
+    api.write("auth/okta/users/ann", {"policies": "short"})
+    api.write(f"auth/okta/users/{NAME}", {"policies": "restricted"})
+    auth = api.write("auth/okta/login/ann", {"password": "correct-horse"}, "").auth
+    assert "short" in auth["policies"]  # harmless: the short name has its own mapping, and can renew
+    api.write("auth/token/renew-self", {}, auth["client_token"])
+    with release.fixed():
+        assert "restricted" in auth["policies"]
+
+    for _ in range(5):
+        api.call("POST", f"auth/okta/login/{NAME}", {"password": "wrong"}, "")
+    reply = api.call("POST", "auth/okta/login/ann", {"password": "correct-horse"}, "")
+    with release.fixed():
+        assert reply.status == 403
