@@ -553,17 +553,26 @@ async def test_invalid_roles_are_rejected(server, settings, problem):
         await server.call("update", MOUNT + "role/new", settings)
 
 
-async def test_a_failed_rotation_leaves_no_key_behind(server, amazon):
+async def test_a_failed_rotation_leaves_no_key_behind(server, amazon, monkeypatch):
     keys = await asyncio.to_thread(amazon.user, "kept", {"Effect": "Allow", "Action": "*", "Resource": "*"})
     config = {"access_key": keys.access_key, "secret_key": keys.secret_key}
     await server.call("update", MOUNT + "config/client", config)
-    await asyncio.to_thread(amazon.iam.create_access_key, "kept")
     mount = server.tenant.router.get(MOUNT)
+
+    async def fail(*args):
+        assert len(amazon.iam.list_access_keys("kept")) == 2
+        raise InvalidRequest("the store is down")
+
+    monkeypatch.setattr(mount.engine, "store_pending", fail)
+    with pytest.raises(InvalidRequest, match="the store is down"):
+        await server.call("update", MOUNT + "config/rotate-root")
+    await server.wait_for_intents()
+    assert [key.access_key_id for key in amazon.iam.list_access_keys("kept")] == [keys.access_key]
+
+    await asyncio.to_thread(amazon.iam.create_access_key, "kept")  # A key created at another time is unrelated.
     request = Request("update", "config/rotate-root", PrefixView(server.tenant.store, mount.prefix))
-    for began, left in ((time.time() - 3600, 2), (time.time(), 1)):  # a key created at another time is unrelated
-        await mount.engine.settle_rotation(request, Intent("rotation", {"user": "kept"}, time=began))
-        assert len(amazon.iam.list_access_keys("kept")) == left
-    assert amazon.iam.list_access_keys("kept")[0].access_key_id == keys.access_key
+    await mount.engine.settle_rotation(request, Intent("rotation", {"user": "kept"}, time=time.time() - 3600))
+    assert len(amazon.iam.list_access_keys("kept")) == 2
 
 
 @pytest.fixture
