@@ -36,6 +36,10 @@ _API_ADDR = re.compile(r'(?m)^([ \t]*api_addr\s*=\s*)"[^"\n]*"')
 _DIRECTIVE = r"(?m)^[ \t]*(?:%s)[ \t]*=[ \t]*(?:\[[^\]]*\])?.*\n"
 _TLS_DIRECTIVES = r"tls_acme_\w+|tls_cert_file|tls_key_file|tls_disable"
 _PROXY_DIRECTIVES = "x_forwarded_for_authorized_addrs|x_forwarded_for_reject_not_present"
+_NO_HSTS = (
+    "  # With HSTS, browsers would insist on HTTPS for this machine's other services too.\n"
+    '  custom_response_headers = { "default" = { "Strict-Transport-Security" = "max-age=0" } }\n'
+)
 
 
 def is_generated(site: Site) -> bool:
@@ -131,10 +135,11 @@ def name_constraints(names: Iterable[str]) -> tuple[list[str], list[str]]:
 def render(site: Site, endpoint: Endpoint) -> str:
     """Render the configuration file from its template."""
     domains, networks = name_constraints((endpoint.host, *site.names))
+    directives = _address_directives(endpoint) | _tls_directives(site, endpoint)
     return Template(_TEMPLATE.read_text()).substitute(
         data=quote_hcl(site.data),
         key=quote_hcl(f"file://{site.unseal_key}"),
-        listener=_format_directives(_address_directives(endpoint) | _tls_directives(site, endpoint)),
+        listener=_format_directives(directives) + _hsts_directive(endpoint),
         metadata=", ".join(f"{name} = {quote_hcl(value)}" for name, value in endpoint.metadata.items()),
         names=", ".join(map(quote_hcl, site.names)),
         domains=", ".join(map(quote_hcl, domains)),
@@ -166,6 +171,10 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
     if (old.port, old.behind_proxy) != (new.port, new.behind_proxy):
         replaced, directives = f"{replaced}|address|{_PROXY_DIRECTIVES}", _address_directives(new) | directives
     kept = re.sub(_DIRECTIVE % replaced, "", listener[1])
+    if _hsts_directive(old) != _hsts_directive(new):
+        kept = kept.replace(_NO_HSTS, "")
+        if "custom_response_headers" not in kept:  # The owner's own headers stay as they are.
+            kept += _hsts_directive(new)
     return text[: listener.start(1)] + kept + _format_directives(directives) + text[listener.end(1) :]
 
 
@@ -191,6 +200,11 @@ def _address_directives(endpoint: Endpoint) -> dict[str, str]:
         "x_forwarded_for_authorized_addrs": '"127.0.0.1"',
         "x_forwarded_for_reject_not_present": "false",  # the CLI on this machine bypasses the proxy
     }
+
+
+def _hsts_directive(endpoint: Endpoint) -> str:
+    """HSTS applies to every port of a host name, so it is only for a server that has its name to itself."""
+    return "" if endpoint.behind_proxy or endpoint.port == 443 else _NO_HSTS
 
 
 def _tls_directives(site: Site, endpoint: Endpoint) -> dict[str, str]:

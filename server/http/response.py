@@ -24,6 +24,7 @@ if TYPE_CHECKING:
     from .body_budget import HeldResponse
 
 HSTS = "max-age=31536000; includeSubDomains"
+_HSTS_NAME = "strict-transport-security"
 
 OUTCOME = "X-Caveau-Outcome"
 """The header that tells a forwarding node or proxy whether it may send a request again after a 503."""
@@ -135,9 +136,11 @@ class HttpResponse:
         """Serialize the status line and headers. ``framing`` holds the header lines that delimit the body."""
         if self.keep_alive is None:
             self.keep_alive = request.keep_alive
-        head = _HEADS[self.status]
-        if self.headers:
-            head = _merge_headers(head, self.headers)
+        head, headers, listener = _HEADS[self.status], self.headers, request.protocol.listener
+        if listener.custom_response_headers:
+            headers = _with_configured_hsts(headers, listener.response_headers(self.status))
+        if headers:
+            head = _merge_headers(head, headers)
         if not self.keep_alive:
             framing += "Connection: close\r\n"
         elif request.version == HTTP_1_0:
@@ -229,6 +232,18 @@ def _http_date(now: int) -> str:
 def build_error_response(status: int, messages: list[str]) -> HttpResponse:
     """Build an error response in Vault's format, ``{"errors": [...]}``."""
     return HttpResponse(status, orjson.dumps({"errors": messages}) + b"\n")
+
+
+def _with_configured_hsts(headers: dict[str, str], configured: Mapping[str, str]) -> dict[str, str]:
+    """Return ``headers`` with the Strict-Transport-Security header of ``configured``, if it has one.
+
+    A browser keeps the last value that it saw for the whole host name, so a single response with the default would undo
+    the setting. The listener's other headers are only for the API, because they could break the UI.
+    """
+    hsts = {name: value for name, value in configured.items() if name.lower() == _HSTS_NAME}
+    if not hsts:
+        return headers
+    return {name: value for name, value in headers.items() if name.lower() != _HSTS_NAME} | hsts
 
 
 def _merge_headers(head: str, headers: Mapping[str, str]) -> str:

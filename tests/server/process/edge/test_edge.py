@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
@@ -378,6 +379,21 @@ async def test_configured_headers(server):
         response_headers = (await http.request("GET", "/v1/none")).headers
         assert (response_headers["x-a"], response_headers["x-b"], response_headers["x-c"]) == ("1", "2", "3")
         assert "x-c" not in (await http.request("GET", "/v1/sys/health")).headers
+
+
+@pytest.mark.parametrize("name", ["Strict-Transport-Security", "strict-transport-security"])
+async def test_configured_hsts_is_in_every_response_and_the_ui_keeps_its_other_headers(server, name):
+    server.core.config = replace(server.core.config, ui=True)
+    await server.call("update", "sys/config/ui/headers/Strict-Transport-Security", {"values": ["max-age=5"]})
+    headers = {"default": {name: "max-age=0", "Content-Security-Policy": "sandbox"}}
+    async with serving(server, custom_response_headers=headers) as http:
+        for method, path in [("GET", "/"), ("GET", "/ui/"), ("GET", "/ui/none.js"), ("OPTIONS", "/v1/sys/health"),
+                             ("GET", "/v1/sys/health"), ("GET", "/v1/none"), ("GET", "/not http")]:  # fmt: skip
+            response = await http.request(method, path)
+            assert response.headers["strict-transport-security"] == "max-age=0", path
+            if path == "/ui/":
+                assert response.status == 200
+                assert "script-src 'self'" in response.headers["content-security-policy"]
 
 
 async def test_rate_limit_headers(http, server):
