@@ -13,6 +13,7 @@ import {
   URL_FIELD,
   USERNAME_FIELD,
 } from "./item";
+import { omittedFields } from "./omissions";
 
 interface Folder {
   id: string;
@@ -45,6 +46,12 @@ export interface BitwardenExport {
   items: Entry[];
 }
 
+const ACCOUNTED_FOR = [
+  /^(id|key|organizationId|folderId|collectionIds|type|reprompt|(revision|creation|archived)Date|secureNote\.type)$/,
+  /^(login\.(passwordRevisionDate|uris\.(match|uriChecksum))|fields\.(name|type|linkedId))$/,
+  /^login\.fido2Credentials\./, // listed as passkeys
+];
+
 /** Convert a Bitwarden export to items, skipping trash and passkeys. Throws ImportError if it is encrypted. */
 export function parseBitwarden(file: BitwardenExport): ParsedExport {
   if (file.encrypted) {
@@ -70,12 +77,14 @@ export function parseBitwarden(file: BitwardenExport): ParsedExport {
       ]),
     };
   };
+  const activeEntries = file.items.filter(({ deletedDate }) => !deletedDate);
   return {
     product: "Bitwarden",
-    items: file.items.filter(({ deletedDate }) => !deletedDate).map(toItem),
+    items: activeEntries.map(toItem),
     skipped: file.items.filter(({ deletedDate }) => deletedDate).map(({ name }) => ({ name, reason: REASON_DELETED })),
-    skippedParts: file.items
-      .filter(({ deletedDate, login }) => !deletedDate && login?.fido2Credentials?.length)
-      .map(({ name }) => ({ name, reason: REASON_PASSKEY })),
+    skippedParts: activeEntries.flatMap((entry) => [
+      ...(entry.login?.fido2Credentials?.length ? [{ name: entry.name, reason: REASON_PASSKEY }] : []),
+      ...omittedFields(entry, toItem(entry), ACCOUNTED_FOR),
+    ]),
   };
 }

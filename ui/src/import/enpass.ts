@@ -12,6 +12,7 @@ import {
   URL_FIELD,
   USERNAME_FIELD,
 } from "./item";
+import { omittedFields } from "./omissions";
 
 interface Field {
   label: string;
@@ -33,6 +34,13 @@ export interface EnpassExport {
   folders?: { uuid: string; title: string; parent_uuid?: string }[];
   items: Entry[];
 }
+
+const ACCOUNTED_FOR = [
+  /^(uuid|subtitle|category(_name)?|template_type|auto_submit|favorite|archived|trashed|folders|icon(\..*)?)$/,
+  /^(fields\.)?(created|updated|value_updated)(_at|At)$/,
+  /^fields\.(label|type|order|sensitive|uid|deleted)$/,
+  /^attachments\./, // listed by name
+];
 
 const FIELD_BY_TYPE: Record<string, string> = {
   username: USERNAME_FIELD,
@@ -64,16 +72,21 @@ export function parseEnpass(file: EnpassExport): ParsedExport {
     return folderPath(folder.parent_uuid, [folder.title, ...descendants]);
   };
   const activeEntries = file.items.filter(({ trashed }) => !trashed);
+  const toItem = (entry: Entry): ImportItem => ({
+    folders: folderPath(entry.folders?.[0]),
+    name: entry.title,
+    values: entryValues(entry),
+  });
   return {
     product: "Enpass",
-    items: activeEntries.map((entry) => ({
-      folders: folderPath(entry.folders?.[0]),
-      name: entry.title,
-      values: entryValues(entry),
-    })),
+    items: activeEntries.map(toItem),
     skipped: file.items.filter(({ trashed }) => trashed).map(({ title }) => ({ name: title, reason: REASON_DELETED })),
-    skippedParts: activeEntries.flatMap(({ title, attachments = [] }) =>
-      attachments.map(({ name = "" }) => ({ name: `${title}: ${name}`, reason: REASON_ATTACHMENT })),
-    ),
+    skippedParts: activeEntries.flatMap((entry) => [
+      ...(entry.attachments ?? []).map(({ name = "" }) => ({
+        name: `${entry.title}: ${name}`,
+        reason: REASON_ATTACHMENT,
+      })),
+      ...omittedFields(entry, toItem(entry), ACCOUNTED_FOR),
+    ]),
   };
 }

@@ -79,7 +79,7 @@ function DotenvImport({ file, onRestart }: { file: DotenvFile; onRestart: () => 
 function TableImport({ parsed, onRestart }: { parsed: CsvTable; onRestart: () => void }): JSX.Element {
   const [table, setTable] = useState(parsed);
   const [kinds, setKinds] = useState(() => guessColumnKinds(parsed));
-  const source = useMemo(() => ({ product: "", skippedParts: [], ...tableToItems(table, kinds) }), [table, kinds]);
+  const source = useMemo(() => ({ product: "", ...tableToItems(table, kinds) }), [table, kinds]);
   const handleHeaderRowChange = (headerIndex: number): void => {
     const next = { ...table, headerIndex };
     setTable(next);

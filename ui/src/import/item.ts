@@ -21,6 +21,8 @@ export interface SkippedItem {
 export const REASON_DELETED = "Deleted before the export";
 export const REASON_ATTACHMENT = "Attachments";
 export const REASON_PASSKEY = "Passkeys";
+export const REASON_HISTORY = "Password history";
+export const REASON_OTHER_FIELD = "Other fields";
 
 export interface ParsedExport {
   /** The display name of the exporting application. */

@@ -9,10 +9,12 @@ import {
   PASSWORD_FIELD,
   REASON_ATTACHMENT,
   REASON_DELETED,
+  REASON_OTHER_FIELD,
   TOTP_FIELD,
   URL_FIELD,
   USERNAME_FIELD,
 } from "./item";
+import { omittedFields } from "./omissions";
 import { containsReference, createReferenceResolver, REASON_UNRESOLVED_REFERENCE } from "./references";
 
 const FIELD_BY_KEY: Record<string, string> = {
@@ -25,6 +27,18 @@ const FIELD_BY_KEY: Record<string, string> = {
 const LEADING_KEYS = ["UserName", "Password", "URL", "otp"];
 const TRAILING_KEY = "Notes";
 
+const ACCOUNTED_FOR = [
+  /^(UUID|IconID|CustomIconUUID|(Fore|Back)groundColor|QualityCheck|PreviousParentGroup|Times|CustomData)(\.|$)/,
+  /^AutoType\.(Enabled|DataTransferObfuscation|Association\.Window)$/,
+  /^(String|Binary)\./, // toItem imports every string, and attachments are listed by name
+];
+
+/** Convert an element to its text or, if it has child elements, to a list of `{ tag: content }`. */
+function toJson(element: Node): unknown {
+  const children = [...element.childNodes].filter((child) => child.nodeType === child.ELEMENT_NODE);
+  return children.length ? children.map((child) => ({ [child.nodeName]: toJson(child) })) : element.textContent;
+}
+
 const childElements = (parent: Element | undefined, name: string): Element[] =>
   [...(parent?.childNodes ?? [])].filter((element): element is Element => element.nodeName === name);
 
@@ -32,7 +46,8 @@ const childText = (parent: Element | undefined, name: string): string =>
   childElements(parent, name)[0]?.textContent ?? "";
 
 /**
- * Remove the TOTP fields of KeePassXC, KeePass and an older plugin from `fields`, and return the key or otpauth URI.
+ * Remove the TOTP fields of KeePassXC, KeePass or an older plugin from `fields`, and return the key or otpauth URI. If an
+ * entry has several keys, the others stay in `fields`.
  */
 function extractTotp(name: string, fields: Map<string, string>): string {
   const take = (key: string): string => {
@@ -40,20 +55,19 @@ function extractTotp(name: string, fields: Map<string, string>): string {
     fields.delete(key);
     return value;
   };
-  const otp = take("otp");
-  const secret = take("TimeOtp-Secret-Base32");
-  const settings = {
-    period: take("TimeOtp-Period"),
-    digits: take("TimeOtp-Length"),
-    algorithm: take("TimeOtp-Algorithm")
-      .replace(/^HMAC-/, "")
-      .replace("-", ""),
-  };
-  const seed = take("TOTP Seed");
+  if (fields.get("otp")) return take("otp");
+  if (fields.get("TimeOtp-Secret-Base32")) {
+    return toTotpValue(name, take("TimeOtp-Secret-Base32"), {
+      period: take("TimeOtp-Period"),
+      digits: take("TimeOtp-Length"),
+      algorithm: take("TimeOtp-Algorithm")
+        .replace(/^HMAC-/, "")
+        .replace("-", ""),
+    });
+  }
+  if (!fields.get("TOTP Seed")) return "";
   const [period, digits] = take("TOTP Settings").split(";");
-  return (
-    otp || (secret ? toTotpValue(name, secret, settings) : seed ? toTotpValue(name, seed, { period, digits }) : "")
-  );
+  return toTotpValue(name, take("TOTP Seed"), { period, digits });
 }
 
 /** Read an entry's string fields. Throws ImportError if any value is encrypted. */
@@ -104,6 +118,9 @@ export function parseKeePassXml(xml: string): ParsedExport {
     entries.map((element) => [childText(element, "UUID"), readFields(element)] as const),
   );
   const visit = (group: Element, folders: string[], deleted: boolean): void => {
+    if (!deleted && childText(group, "Notes").trim()) {
+      result.skippedParts.push({ name: `${childText(group, "Name")}: Notes`, reason: REASON_OTHER_FIELD });
+    }
     for (const element of childElements(group, "Entry")) {
       const entry = toItem(element, folders, resolveReferences);
       if (deleted || containsReference(entry.values[PASSWORD_FIELD])) {
@@ -116,6 +133,7 @@ export function parseKeePassXml(xml: string): ParsedExport {
           name: `${entry.name}: ${childText(file, "Key")}`,
           reason: REASON_ATTACHMENT,
         })),
+        ...omittedFields(toJson(element), entry, ACCOUNTED_FOR),
       );
     }
     for (const element of childElements(group, "Group")) {

@@ -9,6 +9,7 @@ import {
   URL_FIELD,
   USERNAME_FIELD,
 } from "./item";
+import { omittedFields } from "./omissions";
 
 export interface KeeperExport {
   records: {
@@ -21,6 +22,11 @@ export interface KeeperExport {
     folders?: { folder?: string; shared_folder?: string }[];
   }[];
 }
+
+const ACCOUNTED_FOR = [
+  /^(uid|\$type|last_modified|schema|folders)(\.|$)/,
+  /^custom_fields\./, // imported as JSON if they have parts
+];
 
 /** Return the key for a Keeper custom field, whose name is either plain or `$type:label:number`. */
 export function keeperFieldName(name: string): string {
@@ -49,5 +55,6 @@ export function parseKeeper({ records }: KeeperExport): ParsedExport {
       ]),
     };
   });
-  return { product: "Keeper", items, skipped: [], skippedParts: [] };
+  const skippedParts = items.flatMap((item, index) => omittedFields(records[index], item, ACCOUNTED_FOR));
+  return { product: "Keeper", items, skipped: [], skippedParts };
 }

@@ -13,10 +13,11 @@ import {
   URL_FIELD,
   USERNAME_FIELD,
 } from "./item";
+import { omittedFields } from "./omissions";
 
 interface Field {
   fieldName: string;
-  data: { content?: string; totpUri?: string };
+  data?: { content?: string; totpUri?: string; timestamp?: string };
 }
 
 interface Entry {
@@ -38,8 +39,15 @@ export interface ProtonPassExport {
 const STATE_TRASHED = 2;
 const LOGIN_KEYS = ["itemUsername", "itemEmail", "username", "password", "urls", "totpUri", "passkeys"];
 
+const ACCOUNTED_FOR = [
+  /^(itemId|shareId|shareCount|state|contentFormatVersion|(create|modify|lastUse)Time)$/,
+  /^data\.(type$|metadata\.itemUuid$|platformSpecific\.)/,
+  /^data\.(extraFields|content\..+)\.(fieldName|type|sectionName)$/,
+  /^data\.content\.passkeys\./, // listed as passkeys
+];
+
 const customFields = (fields: Field[] = []): [string, unknown][] =>
-  fields.map(({ fieldName, data }) => [fieldName, data.content ?? data.totpUri]);
+  fields.map(({ fieldName, data }) => [fieldName, data?.content ?? data?.totpUri ?? data?.timestamp]);
 
 /** Return the fields of cards, identities and other types: scalar values, and custom fields, including in sections. */
 const nonLoginFields = (content: Record<string, unknown>): [string, unknown][] =>
@@ -79,7 +87,9 @@ export function parseProtonPass({ encrypted, vaults }: ProtonPassExport): Parsed
         result.skipped.push({ name, reason: REASON_DELETED });
         continue;
       }
-      result.items.push({ folders: [vault.name], name, values: entryValues(entry) });
+      const item = { folders: [vault.name], name, values: entryValues(entry) };
+      result.items.push(item);
+      result.skippedParts.push(...omittedFields(entry, item, ACCOUNTED_FOR));
       if (entry.data.content.passkeys?.length) result.skippedParts.push({ name, reason: REASON_PASSKEY });
     }
   }

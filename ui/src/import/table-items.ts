@@ -7,13 +7,14 @@ import {
   FIELD_NAME_COLUMN,
   FOLDER_COLUMN,
   headerMatches,
+  IGNORED_COLUMN,
   NAME_COLUMN,
   TRAILING_FIELDS_COLUMN,
 } from "./headers";
 import {
   collectValues,
-  type ImportItem,
   NOTES_FIELD,
+  type ParsedExport,
   PASSWORD_FIELD,
   REASON_DELETED,
   type SkippedItem,
@@ -31,8 +32,11 @@ type Pair = readonly [string, string];
 function parseCustomFields(text: string): Pair[] {
   if (/^\[.*\]$/s.test(text)) {
     try {
-      const fields = JSON.parse(text) as (string | { label: string; value: string })[];
-      return fields.map((field) => (typeof field === "string" ? [URL_FIELD, field] : [field.label, field.value]));
+      const fields = JSON.parse(text) as (string | { label?: string; value?: unknown })[];
+      return fields.map((field) => {
+        if (typeof field === "string") return [URL_FIELD, field];
+        return [field.label ?? "", typeof field.value === "string" ? field.value : JSON.stringify(field)];
+      });
     } catch {
       // not JSON, just text in brackets
     }
@@ -68,10 +72,34 @@ function extraFields(kind: string, heading: string, cells: string[], index: numb
   if (kind === TRAILING_FIELDS_COLUMN) return cells.slice(index).flatMap(parseRoboFormField);
   if (kind === FIELD_NAME_COLUMN) {
     // A trailing label without a value is a note. Spreadsheets pad short rows with empty cells.
-    const isNote = !cells.slice(index + 1).some(Boolean) && !/^(\*.*|Username|Password|Website|E-mail)$/.test(cell);
+    const isLabel = next !== undefined && /^(\*.*|Username|Password|Website|E-mail)$/.test(cell);
+    const isNote = !isLabel && !cells.slice(index + 1).some(Boolean);
     return [isNote ? [NOTES_FIELD, cell] : [fieldNameForLabel(cell), next ?? ""]];
   }
   return [];
+}
+
+const REPEATABLE_KINDS = [CUSTOM_FIELD_COLUMN, FIELD_LIST_COLUMN, FIELD_NAME_COLUMN];
+
+/** Check whether the column at `index` reaches the items. Of several columns of a standard kind, only the first does. */
+function isColumnImported(kinds: string[], index: number): boolean {
+  const kind = kinds[index] ?? IGNORED_COLUMN;
+  if (kinds[index - 1] === FIELD_NAME_COLUMN || kinds.slice(0, index).includes(TRAILING_FIELDS_COLUMN)) return true;
+  return kind !== IGNORED_COLUMN && (REPEATABLE_KINDS.includes(kind) || kinds.indexOf(kind) === index);
+}
+
+/** List the lines above the header, and the columns that have a value but are not imported. */
+function omittedParts(table: CsvTable, kinds: string[]): SkippedItem[] {
+  const titleRows = table.rows.slice(0, Math.max(0, table.headerIndex));
+  const rows = table.rows.slice(table.headerIndex + 1);
+  const columns = columnHeaders(table).flatMap((header, index) => {
+    const isOmitted = !isColumnImported(kinds, index) && rows.some(({ cells }) => cells[index]?.trim());
+    return isOmitted ? [header || `Column ${index + 1}`] : [];
+  });
+  return [
+    ...titleRows.map(({ line }) => ({ name: `line ${line}`, reason: "Lines above the header row" })),
+    ...columns.map((name) => ({ name, reason: "Columns" })),
+  ];
 }
 
 /** In KeePassXC's exports, the first folder is the database, and the second may be the localized recycle bin. */
@@ -95,12 +123,12 @@ const decodeHtmlEntities = (text: string): string =>
  * Convert a table to items, with `kinds` giving each column's meaning. Malformed and deleted rows are skipped with a
  * reason. Rows without a name, as browsers export them, are named after their URL's host.
  */
-export function tableToItems(table: CsvTable, kinds: string[]): { items: ImportItem[]; skipped: SkippedItem[] } {
+export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExport, "product"> {
   const headers = columnHeaders(table);
   const isKeePassXc = KEEPASSXC_HEADERS.every((name) => headers.some((header) => headerMatches(header, name)));
   // Rows may be longer than the header.
   const allowsExtraCells = kinds.includes(TRAILING_FIELDS_COLUMN) || table.headerIndex < 0;
-  const result: { items: ImportItem[]; skipped: SkippedItem[] } = { items: [], skipped: [] };
+  const result: Omit<ParsedExport, "product"> = { items: [], skipped: [], skippedParts: omittedParts(table, kinds) };
 
   // A wrong cell count means that an unquoted separator or line break split a value, possibly the password.
   const rowProblem = (cells: string[]): string =>

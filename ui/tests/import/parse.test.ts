@@ -49,7 +49,10 @@ test("imports an organization's collections as folders", () => {
 test("imports KeePass XML without the history and the recycle bin", () => {
   expect(parseAsExport(bytes(KEEPASS))).toEqual({
     product: "KeePass",
-    skippedParts: [{ name: "NAS: key.pem", reason: "Attachments" }],
+    skippedParts: [
+      { name: "NAS: key.pem", reason: "Attachments" },
+      { name: "NAS", reason: "Password history" },
+    ],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
     items: [
       {
@@ -71,7 +74,10 @@ test("imports KeePass XML without the history and the recycle bin", () => {
 test("imports a 1Password archive without the password history", () => {
   expect(parseAsExport(onePux())).toEqual({
     product: "1Password",
-    skippedParts: [{ name: "photo.png", reason: "Attachments" }],
+    skippedParts: [
+      { name: "Shop", reason: "Password history" },
+      { name: "photo.png", reason: "Attachments" },
+    ],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
     items: [
       {

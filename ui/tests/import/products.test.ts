@@ -55,7 +55,10 @@ test("imports Enpass JSON with folders and skips the trash", () => {
       },
     ],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
-    skippedParts: [{ name: "Shop: bill.pdf", reason: "Attachments" }],
+    skippedParts: [
+      { name: "Shop: bill.pdf", reason: "Attachments" },
+      { name: "Shop: Old (fields.value)", reason: "Other fields" },
+    ],
   });
 });
 
@@ -155,6 +158,7 @@ test("skips the recycle bin in KeePassXC CSV, in any language", () => {
     `"${group}","${title}","ann","a\\b""c"",;","","","","0","2026","2026"\n`;
   const result = fromTable(bytes(head + row("Passwords/Web", "Shop") + row("Passwords/Papierkorb", "Gone")));
   expect(result).toEqual({
+    skippedParts: ["Icon", "Last Modified", "Created"].map((name) => ({ name, reason: "Columns" })),
     items: [{ folders: ["Web"], name: "Shop", values: { username: "ann", password: 'a\\b"c",;' } }],
     skipped: [{ name: "Gone", reason: "Deleted before the export" }],
   });
@@ -179,7 +183,7 @@ test("resolves KeePass password references, or reports them as skipped", () => {
   const reason = "The password refers to an entry that was not found";
   expect(result.skipped).toEqual([{ name: "Lost", reason }]);
   const table = `"Group","Title","Username","Password","URL","Notes"\n"Passwords","Twin","ann","${referenceTo(a)}","",""\n`;
-  expect(fromTable(bytes(table))).toEqual({ items: [], skipped: [{ name: "Twin", reason }] });
+  expect(fromTable(bytes(table))).toEqual({ items: [], skipped: [{ name: "Twin", reason }], skippedParts: [] });
 });
 
 test("imports Enpass CSV, where each label precedes its value", () => {
