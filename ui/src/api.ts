@@ -71,19 +71,28 @@ function flattenMultiError(error: string): string {
 export const encodePath = (path: string): string => path.split("/").map(encodeURIComponent).join("/");
 
 const { rawJSON } = JSON as { rawJSON?: (text: string) => unknown };
+export const canSaveLossyNumbers = Boolean(rawJSON);
+
+/** Matches the strings too, so that digits inside them are not taken for numbers. */
+const JSON_STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|(-?\d[\d.eE+-]*)/g;
+const isLossy = (number: string): boolean => String(Number(number)) !== number;
 
 /**
- * Parse JSON and report whether JavaScript would round a number in it. With `exact`, such numbers become `JSON.rawJSON`
- * objects (if the browser has them), which `JSON.stringify` writes back unchanged.
+ * Parse JSON and report whether JavaScript would round a number in it. With `exact`, such numbers keep their digits:
+ * they become `JSON.rawJSON` objects, which `JSON.stringify` writes back unchanged. Before Firefox 135 and Safari 18.4,
+ * they become strings, which can be shown but must not be saved.
  */
 function parseJson(text: string, exact: boolean): { value: Data; hasLossyNumbers: boolean } {
-  let hasLossyNumbers = false;
-  const reviver = (_: string, value: unknown, context?: { source?: string }): unknown => {
-    if (typeof value !== "number" || context?.source === undefined || String(value) === context.source) return value;
-    hasLossyNumbers = true;
-    return exact && rawJSON ? rawJSON(context.source) : value;
-  };
-  return { value: JSON.parse(text, reviver as (key: string, value: unknown) => unknown) as Data, hasLossyNumbers };
+  const value = JSON.parse(text) as Data;
+  const quoted = text.replace(JSON_STRING_OR_NUMBER, (token, number?: string) =>
+    number && isLossy(number) ? `"${number}"` : token,
+  );
+  const hasLossyNumbers = quoted.length !== text.length;
+  if (!exact || !hasLossyNumbers) return { value, hasLossyNumbers };
+  if (!rawJSON) return { value: JSON.parse(quoted) as Data, hasLossyNumbers };
+  const reviver = (_: string, parsed: unknown, { source = "" } = {}): unknown =>
+    typeof parsed === "number" && isLossy(source) ? rawJSON(source) : parsed;
+  return { value: JSON.parse(text, reviver) as Data, hasLossyNumbers };
 }
 
 /** Parse JSON that will be sent to the server. Throws if this browser would round a number in it. */

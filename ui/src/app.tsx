@@ -7,7 +7,6 @@ import { get } from "./api";
 import { QueryError } from "./components/query-result";
 import { useQuery } from "./components/use-query";
 import { ServerWarnings } from "./components/server-warnings";
-import { Toast } from "./components/toast";
 import { InitializePage } from "./dashboard/initialize";
 import type { SealStatus } from "./dashboard/seal-status";
 import { UnsealPage } from "./dashboard/unseal";
@@ -105,7 +104,6 @@ export function App(): JSX.Element {
             <ServerWarnings />
             <Page page={page} path={path} />
           </main>
-          <Toast />
         </div>
       ) : null}
     </>

@@ -4,6 +4,7 @@ import { render } from "preact";
 import { App } from "./app";
 import { BASE_URL, currentPagePath } from "./base-url";
 import { installFocusRecovery } from "./components/focus-recovery";
+import { Toast } from "./components/toast";
 import { isOidcCallback } from "./login/oidc";
 import { currentProviderRequest } from "./login/oidc-provider";
 import { canonicalUrl } from "./vault-links";
@@ -14,4 +15,10 @@ if (url) history.replaceState(null, "", BASE_URL + url);
 installFocusRecovery();
 const root = document.getElementById("app") as HTMLElement;
 root.replaceChildren(); // removes the loading message
-render(<App />, root);
+render(
+  <>
+    <App />
+    <Toast />
+  </>,
+  root,
+);

@@ -3,6 +3,7 @@ import { get, listKeys, post } from "../src/api";
 
 vi.mock("../src/session", () => ({ session: { token: "", namespace: "" } }));
 afterEach(() => vi.unstubAllGlobals());
+const nativeParse = JSON.parse;
 
 /** Stub `fetch` so that the first call fails with a network error. */
 function stubFlakyFetch(): ReturnType<typeof vi.fn> {
@@ -51,4 +52,25 @@ test("explains a proxy's redirect to a login page on another site", async () => 
 test("keeps the status and the message of the server's own 502", async () => {
   vi.stubGlobal("fetch", async () => Response.json({ errors: ["the database is down"] }, { status: 502 }));
   await expect(get("database/creds/app")).rejects.toMatchObject({ status: 502, message: "the database is down" });
+});
+
+test("keeps the digits of large numbers, and refuses to save them, in a browser without JSON.rawJSON", async () => {
+  const parse = (text: string, reviver?: (key: string, value: unknown) => unknown): unknown =>
+    nativeParse(text, reviver && ((key, value) => reviver(key, value)));
+  vi.stubGlobal("JSON", { parse, stringify: JSON.stringify });
+  vi.resetModules();
+  const { apiRequest, parseJsonLossless } = await import("../src/api");
+  const read = (text: string): Promise<unknown> => {
+    vi.stubGlobal("fetch", async () => new Response(text));
+    return apiRequest("GET", "secret/app", undefined, { exact: true });
+  };
+  expect(await read('{"id": [1234567890123456789], "port": 80}')).toMatchObject({
+    data: { id: ["1234567890123456789"], port: 80 },
+    hasLossyNumbers: true,
+  });
+  expect(await read(String.raw`{"a\\": "\" 1234567890123456789", "b": -1.5}`)).toMatchObject({
+    hasLossyNumbers: false,
+  });
+  expect(() => parseJsonLossless("1234567890123456789")).toThrow("would round");
+  expect(() => parseJsonLossless("01")).toThrow(SyntaxError);
 });

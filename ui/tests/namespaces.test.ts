@@ -7,6 +7,9 @@ test.each([
   ["team/", "team/", "team", ""],
   ["team/", "team/staging", "team", "staging/"],
   ["team/", "teams", "team", ""],
-])("token namespace %j, current namespace %j and target %j give the rule prefix %j", (tokenNamespace, currentNamespace, namespace, prefix) => {
-  expect(tokenScope(tokenNamespace, currentNamespace)).toEqual({ namespace, prefix });
-});
+])(
+  "token namespace %j, current namespace %j and target %j give the rule prefix %j",
+  (tokenNamespace, currentNamespace, namespace, prefix) => {
+    expect(tokenScope(tokenNamespace, currentNamespace)).toEqual({ namespace, prefix });
+  },
+);

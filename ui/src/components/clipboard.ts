@@ -16,16 +16,20 @@ async function writeClipboard(content: string | Promise<string>): Promise<void> 
   }
   const text = await content;
   if (navigator.clipboard) return navigator.clipboard.writeText(text);
+  let wasCopied = false;
   const handleCopy = (event: ClipboardEvent): void => {
     event.preventDefault();
     event.clipboardData?.setData("text/plain", text);
+    wasCopied = true;
   };
+  // This lets WebKit copy without a selection. Selecting something would take the caret from a user who is typing.
+  const enableCopy = (event: Event): void => event.preventDefault();
+  document.addEventListener("beforecopy", enableCopy);
   document.addEventListener("copy", handleCopy);
-  getSelection()?.selectAllChildren(document.body); // some browsers copy nothing without a selection
-  const succeeded = document.execCommand("copy");
-  getSelection()?.removeAllRanges();
+  document.execCommand("copy");
   document.removeEventListener("copy", handleCopy);
-  if (!succeeded) throw new Error("refused");
+  document.removeEventListener("beforecopy", enableCopy);
+  if (!wasCopied) throw new Error("refused");
 }
 
 // Chromium does not clear the clipboard while another window has focus, and other browsers require a user gesture. A
@@ -54,6 +58,6 @@ export async function copyToClipboard(
   clearTimeout(clearTimer);
   const message = `Copied ${typeof label === "string" ? label : label()}.`;
   if (!isSecret) return showToast(message);
-  showToast(`${message} The clipboard is cleared after ${CLEAR_AFTER_SECONDS} seconds.`);
+  showToast(`${message} After ${CLEAR_AFTER_SECONDS} seconds, the clipboard is cleared as soon as you use this page.`);
   clearTimer = window.setTimeout(clearClipboard, CLEAR_AFTER_SECONDS * 1000);
 }

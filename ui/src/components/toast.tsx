@@ -4,6 +4,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasStatus } from "../api";
 import { reloadIfForbidden } from "../capabilities";
 import { errorText } from "../error-text";
+import { session } from "../session";
 import { Button } from "./button";
 
 const TOAST_EVENT = "caveau-said";
@@ -43,9 +44,11 @@ export function Toast(): JSX.Element {
     addEventListener(TOAST_EVENT, handleToast);
     return () => removeEventListener(TOAST_EVENT, handleToast);
   }, []);
+  // A message can name a secret, so it must not stay on the login page.
+  useEffect(() => session.subscribe(() => void (session.token || setMessage({ text: "" }))), []);
   useLayoutEffect(() => {
-    elementRef.current?.hidePopover();
-    elementRef.current?.showPopover(); // re-showing raises it above dialogs opened since
+    elementRef.current?.hidePopover?.(); // Older browsers lack popovers, and show the element anyway.
+    elementRef.current?.showPopover?.(); // re-showing raises it above dialogs opened since
   }, [text]);
   const handleUndo = (): void => {
     setMessage({ text: "" });

@@ -2,6 +2,7 @@
 
 import { RefreshCw } from "lucide-preact";
 import type { JSX } from "preact";
+import { useCallback } from "preact/hooks";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
@@ -9,13 +10,14 @@ import { Card } from "../components/card";
 import { ErrorMessage } from "../components/error-message";
 import { RelativeTime } from "../components/relative-time";
 import { Table } from "../components/table";
-import { useQuery } from "../components/use-query";
+import { usePolling, useQuery } from "../components/use-query";
 import { routeHref } from "../router";
 import { serverText, verbatim } from "../translation";
 import { type Delivery, type Host, listMachines, machineHref, MACHINES_PATH, type Status } from "./machines-api";
 import "./machines.css";
 import { ProjectAdvice } from "./project-advice";
 
+const POLL_INTERVAL_SECONDS = 5;
 const BADGE_KINDS = { current: "good", pending: "soon", behind: "soon", restart: "soon", failing: "bad" } as const;
 
 export function StatusBadge({ status }: { status: Status }): JSX.Element {
@@ -74,7 +76,10 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
   );
 }
 
-/** Lists the projects that use a secret, if there are any. A change of `version` reloads the list. */
+/**
+ * Lists the projects that use a secret, if there are any. The list reloads when `version` changes, and then until every
+ * project is current.
+ */
 export function SecretDeliveries({ path, version }: { path: string; version: number }): JSX.Element | null {
   const query = useQuery(async () => {
     const may = await fetchCapabilities(MACHINES_PATH);
@@ -87,6 +92,9 @@ export function SecretDeliveries({ path, version }: { path: string; version: num
       ),
     ),
   );
+  const isSettled = !query.error && rows.every(({ failure, delivery }) => !failure && delivery.status === "current");
+  const poll = useCallback(() => isSettled || query.reload(), [isSettled]);
+  usePolling(poll, POLL_INTERVAL_SECONDS);
   return rows.length ? (
     <section class="card used-by">
       <h2>Used by</h2>

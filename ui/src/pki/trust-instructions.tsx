@@ -53,7 +53,10 @@ export const INSTALL_STEPS_BY_SYSTEM: [string, ComponentChildren][] = [
       </Snippet>
     </>,
   ],
-  ["Firefox", "Settings, Privacy & Security, View Certificates, Authorities, Import."],
+  [
+    "Firefox",
+    "Search the settings for “certificates”, and select Manage certificates or View Certificates. Under Authorities, import the file, and select “Trust this CA to identify websites”.",
+  ],
 ];
 
 /** Shows how to make devices trust a CA: a QR code for the trust page, a download link and manual steps. */

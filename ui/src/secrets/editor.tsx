@@ -1,7 +1,7 @@
 import { Braces, Eye, EyeOff, FileUp, GitCompareArrows, List } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import type { Data } from "../api";
+import { canSaveLossyNumbers, type Data } from "../api";
 import { Button } from "../components/button";
 import { Checkbox } from "../components/checkbox";
 import { ErrorMessage } from "../components/error-message";
@@ -97,6 +97,11 @@ export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, on
     const conflicting = secret.writeOnly
       ? await writeSecretWithoutReading(kv, name, data, replace, secret.may)
       : await writeSecret(kv, name, data, base);
+    if (conflicting?.hasLossyNumbers && !canSaveLossyNumbers) {
+      throw new Error(
+        "Someone else has added a number that your browser would round. Use the CLI to edit this secret.",
+      );
+    }
     if (conflicting) {
       const merged = conflicting.data ? mergeChanges(before, data, conflicting.data) : data;
       setBase(conflicting);

@@ -3,13 +3,17 @@
 /** Keys whose values are shown unmasked. */
 const NON_SENSITIVE_KEY =
   /^((user|login|host|db|database|server)[ _-]?(name)?|e-?mail([ _-]?address)?|ur[il]|web ?site|address|port|region)$/i;
+/** A key such as APP_URL may also name a webhook or a database, so its value is shown only if it is a bare origin. */
+const URL_VARIABLE = /[ _-]ur[il]$/i;
+const HTTP_ORIGIN = /^https?:\/\/[\w.-]+(:\d+)?\/?$/i;
 const HTTP_URL = /^https?:\/\//i;
 /** Credentials inside an otherwise harmless value, such as a password in a URL or a webhook token. */
 const EMBEDDED_CREDENTIAL = /:\/\/[^/]*@|[\w-]{20,}|[?&][^=]*(key|token|secret|sig|pass|code)[^=]*=/i;
 
 /** Check whether a value, such as a username or host, is safe to show unmasked. */
 export const isNonSensitive = (name: string, value: string): boolean =>
-  NON_SENSITIVE_KEY.test(name.trim()) && !EMBEDDED_CREDENTIAL.test(value);
+  (NON_SENSITIVE_KEY.test(name.trim()) || (URL_VARIABLE.test(name) && HTTP_ORIGIN.test(value))) &&
+  !EMBEDDED_CREDENTIAL.test(value);
 
 export const isHttpUrl = (value: string): boolean => HTTP_URL.test(value);
 

@@ -1,0 +1,14 @@
+import { expect, test } from "vitest";
+import { isNonSensitive } from "../../src/secrets/value-kinds";
+
+test.each([
+  ["APP_URL", "https://photos.example.com", true],
+  ["APP_URL", "http://192.168.1.5:8080/", true],
+  ["url", "https://example.com/login", true],
+  ["WEBHOOK_URL", "https://ntfy.example.com/topic", false],
+  ["APP_URL", "https://ann:secret@example.com", false],
+  ["DATABASE_URL", "jdbc:sqlserver://db;password=secret", false],
+  ["PASSWORD", "https://example.com", false],
+])("%s=%s is shown without a mask: %s", (name, value, isShown) => {
+  expect(isNonSensitive(name, value)).toBe(isShown);
+});
