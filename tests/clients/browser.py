@@ -22,7 +22,7 @@ TIMEOUT_SECONDS = 120
 # The one in bin/ is a wrapper script; stopping it would leave Chromium running.
 KEYS = {"Tab": "\ue004", "Enter": "\ue007", "Escape": "\ue00c", "Up": "\ue013", "Down": "\ue015", "End": "\ue010",
         "Backspace": "\ue003"}  # fmt: skip
-_SELECT_ALL, _DELETE = "\ue009a\ue000", "\ue017"  # Ctrl+A, and the key Delete
+_CONTROL, _RELEASE_MODIFIERS, _DELETE = "\ue009", "\ue000", "\ue017"
 
 FIND_USABLE_ELEMENTS_JS = """
     const found = document.evaluate(arguments[0], document, null, XPathResult.ORDERED_NODE_SNAPSHOT_TYPE);
@@ -47,7 +47,9 @@ _RUN_SCRIPT_JS = """
         .then(arguments[arguments.length - 1]);
 """
 
-_MISSING_ELEMENT_ERROR = re.compile(r"TypeError: Cannot (read|set) properties of (null|undefined)")
+_MISSING_ELEMENT_ERROR = re.compile(  # in the words of Chromium, Firefox and WebKit
+    r"TypeError: (Cannot (read|set) properties of (null|undefined)|.* is (null|undefined)$|(null|undefined) is not an)"
+)
 _TRANSIENT_ERRORS = ("stale element", "element click intercepted", "element not interactable")
 
 
@@ -60,8 +62,9 @@ def _field_xpath(label: str) -> str:
 class Browser:
     """A WebDriver session. Methods locate buttons, links and fields by their visible text or accessible label."""
 
-    def __init__(self, session: str) -> None:
+    def __init__(self, session: str, *, is_chromium: bool = True) -> None:
         self._session = session
+        self._is_chromium = is_chromium
         self._uses_keyboard = False
 
     def open(self, address: str) -> None:
@@ -123,7 +126,10 @@ class Browser:
         This selects the text and types over it, as a user does. After WebDriver's clear command, a page that is
         re-rendering could restore the old text.
         """
-        self._send_element_command("value", {"text": _SELECT_ALL + (text or _DELETE)}, _field_xpath(label), position)
+        select_all, typed = f"{_CONTROL}a", text or _DELETE
+        # The drivers of Firefox and WebKit release Ctrl only at the end of a command.
+        for keys in [select_all + _RELEASE_MODIFIERS + typed] if self._is_chromium else [select_all, typed]:
+            self._send_element_command("value", {"text": keys}, _field_xpath(label), position)
 
     def upload(self, label: str, file: Path) -> None:
         """Choose a file in the field with this label."""
@@ -144,6 +150,14 @@ class Browser:
         strokes = [{"type": kind, "value": KEYS.get(key, key)} for key in keys for kind in ("keyDown", "keyUp")]
         actions = {"actions": [{"type": "key", "id": "keyboard", "actions": strokes}]}
         _webdriver_request("POST", f"{self._session}/actions", actions)
+
+    def paste(self, label: str) -> None:
+        """Replace the contents of the field with this label with those of the clipboard."""
+        self._send_element_command("value", {"text": f"{_CONTROL}av"}, _field_xpath(label))
+
+    def resize(self, width: int, height: int) -> None:
+        """Set the size of the window, including any toolbars."""
+        _webdriver_request("POST", f"{self._session}/window/rect", {"width": width, "height": height})
 
     def screenshot(self) -> str:
         """Return a screenshot as a base64-encoded PNG."""
@@ -168,9 +182,18 @@ class Browser:
             self._send_cdp_command("Emulation.clearDeviceMetricsOverride", {})
 
     @contextlib.contextmanager
-    def as_laptop(self) -> Iterator[None]:
+    def with_touch(self) -> Iterator[None]:
+        """Emulate a touch screen."""
+        self._send_cdp_command("Emulation.setTouchEmulationEnabled", {"enabled": True})
+        try:
+            yield
+        finally:
+            self._send_cdp_command("Emulation.setTouchEmulationEnabled", {"enabled": False})
+
+    @contextlib.contextmanager
+    def as_laptop(self, width: int = 1366) -> Iterator[None]:
         """Emulate the window of a small laptop."""
-        screen = {"width": 1366, "height": 800, "deviceScaleFactor": 1, "mobile": False}
+        screen = {"width": width, "height": 800, "deviceScaleFactor": 1, "mobile": False}
         self._send_cdp_command("Emulation.setDeviceMetricsOverride", screen)
         try:
             yield
@@ -304,17 +327,57 @@ def browser(trusted_ca: str = "", **preferences: str) -> Iterator[Browser]:
         ]  # fmt: skip
         stack.enter_context(run_process([*_without_netlink(home), chromium, *arguments], home, debugger))
         stack.enter_context(run_process([driver, f"--port={port}"], home, port))
-        capabilities = {
-            "goog:chromeOptions": {"debuggerAddress": f"127.0.0.1:{debugger}"},
-            "timeouts": {"script": TIMEOUT_SECONDS * 1000},
-        }
-        sessions = f"http://127.0.0.1:{port}/session"
-        created = _webdriver_request("POST", sessions, {"capabilities": {"alwaysMatch": capabilities}})
-        session = f"{sessions}/{created['sessionId']}"
-        try:
-            yield Browser(session)
-        finally:
-            _webdriver_request("DELETE", session)
+        yield stack.enter_context(_session(port, {"goog:chromeOptions": {"debuggerAddress": f"127.0.0.1:{debugger}"}}))
+
+
+@contextlib.contextmanager
+def firefox() -> Iterator[Browser]:
+    """Start a headless Firefox. Methods that use the Chrome DevTools Protocol do not work in it."""
+    preferences = {
+        "devtools.jsonview.enabled": False,  # The viewer has an origin of its own.
+        "network.dns.disabled": True,
+        "network.proxy.type": 0,
+        "ui.prefersReducedMotion": 1,
+    }
+    options = {"binary": find("firefox-esr"), "args": ["-headless"], "prefs": preferences}
+    with _temporary_home() as name:
+        port = free_port()
+        driver = [find("geckodriver"), f"--port={port}", f"--websocket-port={free_port()}", f"--profile-root={name}"]
+        with run_process(driver, Path(name), port), _session(port, {"moz:firefoxOptions": options}) as started:
+            yield started
+
+
+@contextlib.contextmanager
+def webkit() -> Iterator[Browser]:
+    """Start WebKitGTK, which has Safari's engine. Methods that use the Chrome DevTools Protocol do not work in it."""
+    driver = find("WebKitWebDriver")
+    # WebKitGTK has no headless mode. The X server prints the number of a free display when it is ready.
+    x_server = [find("Xvfb"), "-displayfd", "1", "-screen", "0", "1400x1000x24", "-nolisten", "tcp"]
+    with (
+        _temporary_home() as name,
+        subprocess.Popen(x_server, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True) as screen,
+        contextlib.ExitStack() as stack,
+    ):
+        stack.callback(screen.terminate)
+        assert screen.stdout is not None
+        display, port = screen.stdout.readline().strip(), free_port()
+        assert display, "Xvfb did not start"
+        variables = [f"DISPLAY=:{display}", "GDK_BACKEND=x11", "WEBKIT_DISABLE_COMPOSITING_MODE=1"]
+        stack.enter_context(run_process(["env", *variables, driver, f"--port={port}"], Path(name), port))
+        yield stack.enter_context(_session(port, {}))
+
+
+@contextlib.contextmanager
+def _session(port: int, capabilities: dict[str, Any]) -> Iterator[Browser]:
+    """Open a session of the driver on this port."""
+    sessions = f"http://127.0.0.1:{port}/session"
+    required = capabilities | {"timeouts": {"script": TIMEOUT_SECONDS * 1000}}
+    created = _webdriver_request("POST", sessions, {"capabilities": {"alwaysMatch": required}})
+    url = f"{sessions}/{created['sessionId']}"
+    try:
+        yield Browser(url, is_chromium="goog:chromeOptions" in capabilities)
+    finally:
+        _webdriver_request("DELETE", url)
 
 
 def _webdriver_request(verb: str, url: str, body: Any = None) -> Any:
@@ -325,4 +388,4 @@ def _webdriver_request(verb: str, url: str, body: Any = None) -> Any:
         with urllib.request.urlopen(request, timeout=2 * TIMEOUT_SECONDS) as response:
             return json.load(response)["value"]
     except urllib.error.HTTPError as error:
-        raise AssertionError(json.load(error)["value"]["message"]) from None
+        raise AssertionError("{error}: {message}".format_map(json.load(error)["value"])) from None
