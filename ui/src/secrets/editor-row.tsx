@@ -21,9 +21,12 @@ interface Props {
 function valueHint({ key, text, masked, replacedText }: EditorRow): string | undefined {
   if (isTotp(key, text)) return "Enter the TOTP key that the site shows next to its QR code, or the otpauth:// URL.";
   if (/^.+\n$/.test(text)) return "This value ends with a line break.";
-  if (/[^\S\r\n]$/.test(text)) return "This value ends with a space.";
-  if (/^[^\S\r\n].*$/.test(text)) return "This value starts with a space.";
-  if (replacedText) return "This replaces the hidden value. Clear the field to keep that value.";
+  const hints = [
+    /^[^\S\r\n].*$/.test(text) && "This value starts with a space.",
+    /[^\S\r\n]$/.test(text) && "This value ends with a space.",
+    replacedText && "This replaces the hidden value. Clear the field to keep that value.",
+  ].filter(Boolean);
+  if (hints.length) return hints.join(" ");
   // A textarea turns CR and CRLF into LF.
   if (!masked && text.includes("\r")) return "An edit removes the carriage returns. To keep them, edit as JSON.";
   return undefined;
