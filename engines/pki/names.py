@@ -64,7 +64,10 @@ class Names:
     omitted: tuple[Address, ...] = ()
 
     def with_common_name(self) -> Names:
-        """Add the common name to the alternative names too, if it is a host name, an e-mail or an IP address."""
+        """Add the common name to the alternative names too, if it is a host name, an e-mail or an IP address.
+
+        Raises PermissionDenied if clients would accept the certificate for an omitted address.
+        """
         name, hosts, emails, addresses = self.common_name, self.hosts, self.emails, self.addresses
         if "@" in name:
             if email := email_address(name):
@@ -72,8 +75,13 @@ class Names:
         elif (address := ip_address(name)) is not None:
             if address not in self.omitted:
                 addresses = unique((address, *addresses))
-            elif address.version == 4:
-                # As in Vault. Without any SAN, curl would trust the common name, and accept it for the address.
+            elif not any(map(_HOST.fullmatch, hosts)):  # A role may drop the other DNS names.
+                # Without a DNS SAN, curl trusts the common name. As in Vault, the address therefore becomes one.
+                if address.version == 6:
+                    raise PermissionDenied(
+                        "the policy's allowed_parameters does not list ip_sans, so an IPv6 address in the common name "
+                        "needs a host name in alt_names"
+                    )
                 hosts = unique((str(address), *hosts))
         elif name and _HOST.fullmatch(host := host_name(name)):
             hosts = unique((host, *hosts))
@@ -263,8 +271,7 @@ def authorize_sans(req: Request, **sources: str) -> tuple[Address, ...]:
 
     An address counts as ``ip_sans``. Conversion to ASCII can produce a denied name, such as from full-width letters.
     Returns the addresses that the caller must omit. A rule that never mentions ``ip_sans`` does not deny the request,
-    because Vault allows it, and issues a certificate without IP SANs. The exception is an IPv6 address in the common
-    name: it cannot become a DNS name instead, so clients would fall back to the common name.
+    because Vault allows it, and issues a certificate without IP SANs.
     """
     omitted: list[Address] = []
     for source, value in sources.items():
@@ -273,8 +280,7 @@ def authorize_sans(req: Request, **sources: str) -> tuple[Address, ...]:
             try:
                 req.authorize_parameter("ip_sans", list(addresses), source)
             except PermissionDenied:
-                is_ipv6_common_name = source != "alt_names" and ":" in value
-                if is_ipv6_common_name or req.policy_mentions("ip_sans"):
+                if req.policy_mentions("ip_sans"):
                     raise
                 omitted += addresses.values()
             req.authorize_spelling("ip_sans", [str(address) for address in addresses.values()])

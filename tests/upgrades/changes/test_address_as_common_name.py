@@ -16,12 +16,14 @@ pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_9)]
 def issue(api):
     api.write("sys/mounts/pki", {"type": "pki"})
     api.write("pki/root/generate/internal", {"common_name": "CA", "key_type": "ec", "ttl": "48h"})
+    only_hosts = {"allowed_domains": "web", "allow_bare_domains": True, "cn_validations": "disabled"}
+    api.write("pki/roles/web", {**only_hosts, "key_type": "ec", "ttl": "1h"})
     api.write("pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
 
-    def send(allowed=("common_name", "alt_names"), **body):
+    def send(allowed=("common_name", "alt_names"), role="any", **body):
         rule = {"capabilities": ["update"], "allowed_parameters": dict.fromkeys(allowed, ())}
-        api.write("sys/policies/acl/names", {"policy": json.dumps({"path": {"pki/issue/any": rule}})})
-        return api.call("POST", "pki/issue/any", body, api.token("names"))
+        api.write("sys/policies/acl/names", {"policy": json.dumps({"path": {"pki/issue/*": rule}})})
+        return api.call("POST", f"pki/issue/{role}", body, api.token("names"))
 
     return send
 
@@ -32,13 +34,19 @@ def sans(reply):
 
 
 def test_clients_cannot_fall_back_to_the_common_name(issue, release):
-    names = sans(issue(common_name="192.0.2.1"))
-    with release.fixed():
-        assert names == [x509.DNSName("192.0.2.1")]
-    for address in ("2001:db8::1", "::ffff:192.0.2.1"):
-        status = issue(common_name=address).status
+    for alt_names in ("", "ann@example.com", "dropped_name"):
+        for address in ("192.0.2.1", "::ffff:192.0.2.1"):
+            names = sans(issue(common_name=address, alt_names=alt_names))
+            with release.fixed():
+                assert x509.DNSName("192.0.2.1") in names
+        status = issue(common_name="2001:db8::1", alt_names=alt_names).status
         with release.fixed():
             assert status == 403
+
+
+def test_a_certificate_with_a_host_name_is_unchanged(issue):
+    for address in ("192.0.2.1", "2001:db8::1"):
+        assert sans(issue(role="web", common_name=address, alt_names="web")) == [x509.DNSName("web")]
 
 
 def test_other_requests_with_addresses_still_work(issue):

@@ -88,9 +88,8 @@ async def test_addresses_are_omitted_if_the_rule_never_mentions_ip_sans(server, 
         result = x509.load_pem_x509_csr(response.data["csr"].encode())
     else:
         result = x509.load_pem_x509_certificate(response.data["certificate"].encode())
-    names = ["localhost"] if "csr" in response.data else ["192.0.2.1", "localhost"]
     assert list(result.extensions.get_extension_for_class(x509.SubjectAlternativeName).value) == [
-        x509.DNSName(name) for name in names
+        x509.DNSName("localhost")
     ]
     assert any(warning.startswith("127.0.0.1 was left out") for warning in response.warnings)
 
