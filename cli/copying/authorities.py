@@ -8,10 +8,13 @@ from typing import Any
 from ...server.maintenance.apply.api import ApiError
 from .servers import Data, Mount, NotCopied, ServerPair
 
+_CONFIGURATION_PATH = "sys/config/state/sanitized"
+
 
 async def import_pki(servers: ServerPair, mount: Mount) -> None:
     """Copy the keys and issuers of a PKI mount. This runs first, because settings and roles refer to them."""
-    own_default = await _default_for_own_certificate(servers, mount)
+    setting_path = f"{mount.path}/config/issuers"
+    setting = await servers.read_target(setting_path)
     for key in await servers.list_source(f"{mount.path}/keys"):
         with servers.record_errors(f"{mount.path}/key/{key}"):
             private_key = (await servers.read_raw(f"{mount.storage_prefix}/config/key/{key}"))["private_key"]
@@ -23,8 +26,9 @@ async def import_pki(servers: ServerPair, mount: Mount) -> None:
         with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
             certificate = (await servers.read_source(f"{mount.path}/issuer/{issuer}"))["certificate"]
             servers.ids.add(issuer, await _import_pem(servers, mount, certificate, "issuers"))
-    if own_default:  # With default_follows_latest_issuer, an import changes it.
-        await servers.write_if_changed(f"{mount.path}/config/issuers", own_default)
+    # With default_follows_latest_issuer, an import changes the default.
+    if await _must_keep_default(servers, mount, setting, await servers.read_target(setting_path)):
+        await servers.write_if_changed(setting_path, setting)
     for issuer in issuers:  # a second pass, because an issuer's chain can refer to other issuers
         with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
             source = await servers.read_source(f"{mount.path}/issuer/{issuer}")
@@ -37,8 +41,8 @@ async def import_pki(servers: ServerPair, mount: Mount) -> None:
 
 async def copy_pki_default_issuer(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy the default issuer setting, unless the new server's clients would then reject its next TLS certificate."""
-    wanted, own = await servers.read_source(path), await _default_for_own_certificate(servers, mount)
-    if not own or own["default"] == wanted.get("default"):
+    wanted = await servers.read_source(path)
+    if not await _must_keep_default(servers, mount, await servers.read_target(path), wanted):
         await servers.copy(path)
     elif wanted.get("default"):
         raise NotCopied(
@@ -48,13 +52,22 @@ async def copy_pki_default_issuer(servers: ServerPair, mount: Mount, path: str) 
         )
 
 
-async def _default_for_own_certificate(servers: ServerPair, mount: Mount) -> Data:
-    """Return the default issuer setting of the new server's mount if a listener gets its certificate from there."""
-    if servers.namespace or not (setting := await servers.read_target(f"{mount.path}/config/issuers")).get("default"):
-        return {}
-    listeners = (await servers.read_target("sys/config/state/sanitized")).get("listeners") or ()
+async def _must_keep_default(servers: ServerPair, mount: Mount, before: Data, after: Data) -> bool:
+    """Return whether a change of ``config/issuers`` replaces the issuer of one of the new server's own listeners."""
+    if servers.namespace or not before.get("default") or before["default"] == after.get("default"):
+        return False
+    try:
+        listeners = (await servers.read_target(_CONFIGURATION_PATH)).get("listeners") or ()
+    except ApiError as error:
+        if error.status != 403:
+            raise
+        servers.warnings.append(  # A token for only this mount is enough to copy it.
+            f"{mount.path} gets another default issuer. The token may not read {_CONFIGURATION_PATH}, so check "
+            "yourself that the new server's own TLS certificate does not come from that mount."
+        )
+        return False
     sources = {str((listener.get("config") or {}).get("tls_acme_ca_directory")).strip("/") for listener in listeners}
-    return setting if mount.path in sources else {}
+    return mount.path in sources
 
 
 async def _import_pem(servers: ServerPair, mount: Mount, pem: str, kind: str) -> str:

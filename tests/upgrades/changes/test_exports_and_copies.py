@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import subprocess
 from base64 import b64decode, b64encode
+from contextlib import nullcontext
 
 import pytest
 from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
@@ -33,8 +34,8 @@ def new():
 
 @pytest.fixture
 def run(tmp_path):
-    def run(program, api, *arguments):
-        variables = {"VAULT_ADDR": api.server.address if api else "", "VAULT_TOKEN": "root", "VAULT_FROM_TOKEN": "root"}
+    def run(program, api, *arguments, token="root"):
+        variables = {"VAULT_ADDR": api.server.address if api else "", "VAULT_TOKEN": token, "VAULT_FROM_TOKEN": "root"}
         return subprocess.run(
             [*program, *arguments], env=clean_environment(tmp_path) | variables, cwd=tmp_path, capture_output=True,
             stdin=subprocess.DEVNULL, text=True, check=False, timeout=120,
@@ -209,3 +210,20 @@ def test_a_copy_still_succeeds_next_to_the_new_servers_own_ca_and_settings(relea
     result = run(release.command, new, "operator", "copy", f"-from={old.server.address}")
     assert (result.returncode, "Success! Everything is copied." in result.stdout) == (0, True)
     assert new.call("GET", "pki/cert/ca").data["certificate"] == old.call("GET", "pki/cert/ca").data["certificate"]
+
+
+@compared_with(V0_9)
+def test_a_token_for_one_pki_mount_can_copy_it(release, old, new, run):
+    writable = ["create", "read", "update", "list"]
+    readable = {path: ["read", "list"] for path in ("sys/auth", "sys/internal/*", "identity/*")}
+    new.policy("mover", {"pki/*": writable, "sys/mounts*": writable} | readable)
+    token = new.token("mover")
+    old.write("sys/mounts/pki", {"type": "pki"})
+    for name in ("first", "second"):
+        old.write("pki/root/generate/internal", {"common_name": name, "issuer_name": name, "key_type": "ec"})
+        old.write("pki/config/issuers", {"default": name})
+        result = run(release.command, new, "operator", "copy", f"-from={old.server.address}", "pki", token=token)
+        assert result.returncode == 0, result.stderr
+        assert new.read("pki/issuer/default")["issuer_name"] == name
+        with release.fixed() if name == "second" else nullcontext():
+            assert ("own TLS certificate" in result.stderr) == (name == "second")
