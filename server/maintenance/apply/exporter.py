@@ -46,6 +46,8 @@ _EXPLICIT_IDENTITY_FIELDS: Final[Data] = {
 leaves an omitted field unchanged, so a second export could not remove a user's last policy.
 """
 _SAFEGUARD_PREFIXES: Final = ("bind_", "enforce_", "require_")
+_UNRESTORABLE_FLAGS: Final = ("allow_instance_migration", "allow_plaintext_backup")
+"""Vault rejects the first on an IAM role, even if it is false. A transit key that has the second keeps it forever."""
 
 Files = dict[str, dict[str, Any]]
 """Exported objects, by file name (without a suffix) and then by API path."""
@@ -300,7 +302,7 @@ def _hidden_secret_warnings(resource: Resource, actual: Data) -> list[str]:
 
 def _is_safeguard(name: str, value: Any) -> bool:
     """Return whether a flag of a role has its restrictive value, which a later export must be able to restore."""
-    if name == "allow_instance_migration":  # Vault rejects it on an IAM role, even if it is false.
+    if name in _UNRESTORABLE_FLAGS:
         return False
     return value is False if name.startswith("allow_") else value is True and name.startswith(_SAFEGUARD_PREFIXES)
 

@@ -169,3 +169,11 @@ async def test_a_second_export_restores_the_safeguards_of_roles(tmp_path: Path):
         await ApplyHarness(new, tmp_path / str(is_open)).apply()
         for path in ("pki/roles/web", "auth/approle/role/web"):
             assert (await new.call("read", path)).data == (await old.call("read", path)).data
+
+
+async def test_an_export_omits_the_flag_that_a_transit_key_cannot_lose():
+    server = await Server().start()
+    await server.call("update", "sys/mounts/transit", {"type": "transit"})
+    await server.call("update", "transit/keys/app", {})
+    files = await Exporter(InternalApi(server.core.handle, server.root)).files()
+    assert files["mounts/transit"]["transit/keys/app"] == {}
