@@ -105,8 +105,8 @@ class IssueRoutes(IssuanceBase):
             reason = str(error)
         # With use_csr_sans, Vault ignores these parameters, so its clients can send names that the role forbids.
         p = copy(p)
-        vars(p).update(alt_names="", ip_sans=[], uri_sans=[], other_sans=[])
-        return await self._sign_request(req, p, role, csr, f"all requested alternative names were ignored: {reason}")
+        vars(p).update(alt_names="", ip_sans=[], uri_sans=[])
+        return await self._sign_request(req, p, role, csr, f"alt_names, ip_sans and uri_sans were ignored: {reason}")
 
     async def _sign_request(
         self, req: Request, p: Sign, role: RoleFields, csr: SigningRequest, *notes: str

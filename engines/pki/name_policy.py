@@ -21,7 +21,7 @@ _LOCAL_HOSTS = ("localhost", "*.localhost", "localdomain")
 
 
 class ForbiddenAlternativeName(InvalidRequest):
-    """The role does not allow one of the subject alternative names."""
+    """The role does not allow a DNS name, email address, IP address or URI among the alternative names."""
 
 
 def check(
@@ -175,15 +175,13 @@ def _check_uris(names: Names, patterns: Sequence[str]) -> None:
 
 
 def _check_other_sans(names: Names, role: RoleFields) -> None:
-    """Raise ForbiddenAlternativeName unless ``allowed_other_sans`` allows the OID and value of every otherName SAN."""
+    """Raise InvalidRequest unless ``allowed_other_sans`` allows the OID and value of every otherName SAN."""
     if "*" in role.allowed_other_sans:
         return
     allowed = parse_other_sans(role.allowed_other_sans, "allowed_other_sans")
     for other_san in names.others:
         patterns = [rule.value for rule in allowed if rule.oid == other_san.oid]
         if not patterns:
-            raise ForbiddenAlternativeName(f"other SAN OID {other_san.oid} not allowed by this role")
+            raise InvalidRequest(f"other SAN OID {other_san.oid} not allowed by this role")
         if not any(fnmatchcase(other_san.value, _escape_glob(pattern)) for pattern in patterns):
-            raise ForbiddenAlternativeName(
-                f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role"
-            )
+            raise InvalidRequest(f"other SAN {other_san.value[:128]} not allowed for OID {other_san.oid} by this role")

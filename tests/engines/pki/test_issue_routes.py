@@ -136,11 +136,20 @@ async def test_one_forbidden_name_makes_a_role_that_uses_the_csr_ignore_all_requ
     params = {"csr": csr(), "alt_names": "b.example.com"} | forbidden
     response = await ca("update", "sign/csr", **params)
     assert names_of(certificate(response.data)) == x509.SubjectAlternativeName([x509.DNSName("leaf.example.com")])
-    assert any("all requested alternative names were ignored" in warning for warning in response.warnings)
+    assert any("alt_names, ip_sans and uri_sans were ignored" in warning for warning in response.warnings)
     await ca.post("roles/own", **role, use_csr_sans=False)
     for path, request in (("sign/own", params), ("sign/csr", {"csr": csr(x509.DNSName("c.test"))})):
         with pytest.raises(InvalidRequest, match="allowed"):
             await ca.post(path, **request)
+
+
+async def test_other_sans_are_never_ignored(ca):
+    role = {"allowed_domains": "example.com", "allow_subdomains": True, "allowed_other_sans": "1.2.3;utf8:ok"}
+    await ca.post("roles/csr", **role, key_type="any")
+    response = await ca("update", "sign/csr", csr=csr(), alt_names="c.test", other_sans="1.2.3;utf8:ok")
+    assert names_of(certificate(response.data)).get_values_for_type(x509.OtherName)
+    with pytest.raises(InvalidRequest, match="not allowed for OID"):
+        await ca.post("sign/csr", csr=csr(), other_sans="1.2.3;utf8:no")
 
 
 async def test_names_missing_from_the_csr_come_from_parameters(ca):
