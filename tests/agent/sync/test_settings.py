@@ -29,6 +29,7 @@ HISTORY = settings.History(
         ("PW", "new", None, True),
         ("ADDED", "other", None, True),
         ("GONE", None, "y", True),
+        ("PW", None, "older", True),
     ],
 )
 def test_only_a_delivered_value_explains_a_difference(name, new, old, is_edit):
@@ -45,3 +46,10 @@ def test_neither_the_images_settings_nor_the_rest_of_a_base64_value_are_named():
     service = {"command": ["serve"], "environment": {"aHVudGVy": "=", "MODE": "x"}}
     edits = settings.edits(service, actual, settings.of_container(image), HISTORY)
     assert settings.describe(edits) == "the variable MODE"
+
+
+def test_a_name_that_was_interpolated_is_shown_without_the_value():
+    history = settings.History([("PW", "hunter2")], set(digests_of({"PW": "hunter1"}).values()), [])
+    actual = settings.of_container({"Labels": {"key.hunter1.rule": "x"}})
+    edits = settings.edits({"labels": {"key.hunter2.rule": "x"}}, actual, {}, history)
+    assert settings.describe(edits) == "the label key.${PW}.rule"

@@ -15,8 +15,8 @@ from .client import Compose
 from .copies import MIN_UNIQUE_LENGTH
 from .model import Container, real_paths, services_of
 from .proof import Survey, files_read, has_same_files
+from .settings import MIN_SEARCHED_LENGTH
 
-_MIN_SEARCHED_LENGTH = 6  # A shorter value, such as "1", counts only as the value of its own variable.
 _ABSENCE_SECONDS = 3600  # An updater removes a container before it creates the copy.
 
 
@@ -59,7 +59,7 @@ def note_holders(
     outsiders, notes = _outsiders(compose, result), list(state.notes)
     for container, settings in compose.settings_of([*unmatched, *outsiders]) if old_values else ():
         for name, value in old_values.items():
-            is_searchable = len(value) >= _MIN_SEARCHED_LENGTH
+            is_searchable = len(value) >= MIN_SEARCHED_LENGTH
             if f"{name}={value}" in settings or (is_searchable and any(value in text for text in settings)):
                 notes.append(_note(container, by_hash=True)._replace(value=digest([name, value])))
     files = real_paths(paths)

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import combinations
 from typing import Any, NamedTuple
 
 from ..rendering import format_names
 from ..state import digest
 
+MIN_SEARCHED_LENGTH = 6  # A shorter value, such as "1", counts only as the value of its own variable.
 _MAX_SEARCHED_LENGTH = 4096  # In a longer text, only a whole value is recognized.
+_MAX_SHOWN_NAME_LENGTH = 128  # Searching a longer name for values would take too long.
 _NAMED_SECTIONS = {"environment": "variable", "labels": "label"}
 _COMMAND_SECTIONS = ("command", "entrypoint", "healthcheck")
 
@@ -33,11 +36,26 @@ class History(NamedTuple):
     def is_retired(self, name: str, value: str) -> bool:
         return digest([name, value]) in self.retired
 
+    def without_values(self, setting: Setting) -> Setting:
+        """Compose interpolates the names in a list of labels or variables too, so turn values back into references."""
+        if not isinstance(key := setting.key, str):
+            return setting
+        if len(key) > _MAX_SHOWN_NAME_LENGTH:
+            return Setting(setting.section, "...")
+        spans = combinations(range(len(key) + 1), 2)
+        parts = [key[start:end] for start, end in spans if end - start >= MIN_SEARCHED_LENGTH]
+        for part in sorted(parts, key=len, reverse=True):
+            for name, value in self.current:
+                if part == value or self.is_retired(name, part):
+                    key = key.replace(part, f"${{{name}}}")
+        return Setting(setting.section, key)
+
     def explains(self, setting: Setting, new: str | None, old: str | None) -> bool:
         """Return whether deliveries alone have turned the ``old`` text into the ``new`` one. None means not set."""
         is_variable = setting.section == "environment"
-        if new is None:
-            return is_variable and old is not None and self.is_retired(str(setting.key), old)
+        if new is None:  # If an env file still has the variable, an edit has taken it from the service.
+            is_removed = is_variable and setting.key not in dict(self.current)
+            return is_removed and old is not None and self.is_retired(str(setting.key), old)
         if old is None:
             return is_variable and setting.key in self.added and (setting.key, new) in self.current
         for name, value in self.current:
@@ -128,7 +146,7 @@ def _replace(service: dict[str, Any], setting: Setting, text: str | None) -> Non
         service[section] = [text if index == key else word for index, word in enumerate(service[section])]
 
 
-def edits(service: Mapping[str, Any], actual: Settings, image: Settings, history: History) -> list[Setting]:
+def edits(service: Mapping[str, Any], actual: Settings, image: Settings, history: History) -> set[Setting]:
     """Return the settings in which a container differs from its service for another reason than a delivery."""
     own = of_service(service)
     replaced = {section for section in _COMMAND_SECTIONS if Setting(section, 0) in own}
@@ -136,13 +154,13 @@ def edits(service: Mapping[str, Any], actual: Settings, image: Settings, history
     if "entrypoint" in replaced:  # Docker then ignores the image's command too.
         replaced.add("command")
     wanted = {setting: text for setting, text in image.items() if setting.section not in replaced} | own
-    differing = []
+    differing = set()
     for setting in wanted.keys() | actual.keys():
         new, old = wanted.get(setting), actual.get(setting)
         # The last line of an unquoted base64 value looks like such a variable, so its name may be part of a secret.
         may_be_secret = setting.section == "environment" and {new, old} in ({None, ""}, {None, "="})
         if new != old and not may_be_secret and not history.explains(setting, new, old):
-            differing.append(setting)
+            differing.add(history.without_values(setting))
     return differing
 
 

@@ -50,6 +50,15 @@ def test_the_message_names_an_edit_and_undoing_it_recreates_the_containers(host,
 
 
 @pytest.mark.long
+def test_an_edit_that_takes_the_rotated_variable_from_a_service_is_not_applied(host, start):
+    before = start({"db": service(environment={"MODE": "a", "PW": "${PW}"})})
+    edit("db", environment={"MODE": "a"})
+    host.rotate("hunter2")
+    assert "in the variable PW." in host.sync(code=2)
+    assert running() == before
+
+
+@pytest.mark.long
 @pytest.mark.parametrize("is_edited", [False, True])
 def test_a_change_before_docker_is_up_arrives_unless_the_service_was_edited(host, start, is_edited):
     start({"db": service(**USES_EVERYWHERE)})
