@@ -154,19 +154,15 @@ class RootKey:
             return [self.seal if self.uses_shamir else ShamirSeal()]
         wrapped = await self._wrapped_root_key()
         candidates = [
-            seal
-            for seal in (self.seal, self._disabled_seals)
-            if isinstance(seal, SealGroup) and seal.may_unwrap(type_, wrapped)
+            seal for seal in (self.seal, self._disabled_seals) if isinstance(seal, SealGroup) and seal.may_unwrap(type_)
         ]
-        if not candidates and type_ == MULTISEAL_TYPE and not (self.uses_shamir or self._disabled_seals):
-            return [self.seal]  # one of the seals may have been renamed
         if not candidates:
             raise InvalidRequest(
                 f"the store was initialized with seal {type_!r}, but the configuration specifies "
                 f'{self.seal.type!r}: configure the original seal, with disabled = "true" to migrate '
                 "away from it"
             )
-        return [*candidates]
+        return [seal for seal in candidates if seal.is_named_in(wrapped)] or [*candidates]
 
     # Reading the root key
 
@@ -202,7 +198,7 @@ class RootKey:
             if type_ != wrapping_seal.type:
                 return False
             wrapping_seal = ShamirSeal(await self._seal_key())
-        elif type_ == ShamirSeal.type or not wrapping_seal.may_unwrap(type_, stored_root):
+        elif type_ == ShamirSeal.type or not wrapping_seal.may_unwrap(type_):
             return False
         try:
             await wrapping_seal.unwrap(stored_root)
@@ -220,7 +216,7 @@ class RootKey:
         if type_ == ShamirSeal.type:
             return True
         for seal in (self.seal, self._disabled_seals):
-            if isinstance(seal, SealGroup) and seal.may_unwrap(type_, stored_root):
+            if isinstance(seal, SealGroup) and seal.may_unwrap(type_):
                 with contextlib.suppress(WrongSealKey):
                     await seal.unwrap(stored_root)
                     return True

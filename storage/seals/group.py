@@ -64,14 +64,15 @@ class SealGroup:
     def names(self) -> Sequence[str]:
         return tuple(self._seals)
 
-    def may_unwrap(self, type_: str, wrapped: bytes) -> bool:
-        """Return whether one of these seals may have wrapped ``wrapped``, without contacting them.
+    def may_unwrap(self, type_: str) -> bool:
+        """Return whether one of these seals may have wrapped a value with the seal type ``type_``.
 
-        If a single seal wrapped it, only that seal's type ``type_`` is known.
+        The parts of several seals have no types, and their names prove nothing, because a seal can be renamed.
         """
-        if type_ == MULTISEAL_TYPE:
-            return not self._seals.keys().isdisjoint(_split_by_seal(wrapped))
-        return any(seal.type == type_ for seal in self._seals.values())
+        return type_ == MULTISEAL_TYPE or any(seal.type == type_ for seal in self._seals.values())
+
+    def is_named_in(self, wrapped: bytes) -> bool:
+        return not self._seals.keys().isdisjoint(_split_by_seal(wrapped))
 
     async def wrap(self, plaintext: bytes) -> bytes:
         """Wrap with every reachable seal. Raises StoreError if none is reachable.

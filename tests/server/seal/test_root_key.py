@@ -379,6 +379,13 @@ async def test_a_seal_that_loses_its_previous_key_while_a_rewrap_waits_is_a_prob
     assert (node.core.problems.current(), await node.core.root_key.is_fully_wrapped()) == ([], True)
 
 
+@pytest.mark.parametrize(("key", "is_accepted"), [("b", True), ("c", False)])
+async def test_a_snapshot_from_before_a_seal_was_renamed_needs_only_its_key(key, is_accepted):
+    before, _ = await unsealed_node(SealGroup({"old": Kms("a"), "new": Kms("b")}))
+    snapshot, root_key = await read_seal_entries(before), (await unsealed_node(Kms(key)))[0].core.root_key
+    assert await root_key.current_seal_unwraps(*snapshot) == await root_key.any_seal_unwraps(*snapshot) == is_accepted
+
+
 async def test_the_last_seal_may_lose_its_name():
     before, secret = await unsealed_node(SealGroup({"old": Kms("a"), "new": Kms("b")}))
     with pytest.raises(WrongSealKey, match="wrapped by 'old' and 'new', but the configuration has 'static'"):

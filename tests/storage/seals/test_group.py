@@ -41,8 +41,8 @@ async def test_a_single_seal_keeps_its_own_type_and_format():
     assert (single.type, single.names) == ("static", ("a",))
     assert await static("a").unwrap(wrapped) == await group("ba").unwrap(wrapped) == ROOT
     assert await single.check_health(wrapped) == SealHealth(True, {})
-    assert group("ab").may_unwrap("static", wrapped)
-    assert not group("ab").may_unwrap("transit", wrapped)
+    assert group("ab").may_unwrap("static")
+    assert not group("ab").may_unwrap("transit")
 
 
 async def test_each_of_several_seals_can_unwrap():
@@ -51,9 +51,9 @@ async def test_each_of_several_seals_can_unwrap():
     parts = json.loads(wrapped.removeprefix(b"caveau seals 1\n"))
     assert await static("b").unwrap(base64.b64decode(parts["b"])) == ROOT
     for remaining in (group("a"), group("cb"), SealGroup({"a": FailingSeal(), "b": static("b")})):
-        assert remaining.may_unwrap("multiseal", wrapped)
+        assert remaining.is_named_in(wrapped)
         assert await remaining.unwrap(wrapped) == ROOT
-    assert not group("c").may_unwrap("multiseal", wrapped)
+    assert not group("c").is_named_in(wrapped)
     with pytest.raises(WrongSealKey, match="wrapped by 'a' and 'b', but the configuration has 'c'"):
         await group("c").unwrap(wrapped)
 
