@@ -217,6 +217,8 @@ def _verify_path(run: Invocation, path: Path) -> tuple[dict[str, Any], dict[str,
 
     shares = read_shares(run)
     has_keys = bool(shares or run.flags.get_strings("config"))
+    if run.flags.get_string("keys-file") and not has_keys:  # otherwise, an empty saved key would pass the test
+        raise CommandError("-keys-file contains no key. To check only the files, omit it.")
     is_storage = path.is_dir() or path.suffix in _DATABASE_SUFFIXES
 
     async def unseal(state: SnapshotReader) -> None:

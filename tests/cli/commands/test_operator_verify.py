@@ -181,6 +181,7 @@ def test_the_saved_key_of_a_static_seal_is_tested_without_the_configuration(cave
         return caveau("operator", "verify", f"-keys-file={tmp_path}/key", f"{tmp_path}/home.snap")
 
     assert "entries were checked. No damage was found" in verify("61" * 32).out
-    for key, message in (("63" * 32, "does not open"), (recovery_key, "does not open"), ("6161", "64 hexadecimal")):
+    rejections = {"63" * 32: "does not open", recovery_key: "does not open", "6161": "64 hexadecimal", "": "no key"}
+    for key, message in rejections.items():
         result = verify(key)
         assert (result.code, message in " ".join(result.err.split())) == (1, True)

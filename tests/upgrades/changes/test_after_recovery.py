@@ -47,6 +47,20 @@ def test_verify_reports_a_token_that_a_revocation_would_miss(release, tmp_path, 
         assert "Inconsistent index: a token lacks a lease" in result.stdout
 
 
+@pytest.mark.parametrize("has_config", [False, True])
+def test_an_empty_keys_file_passes_verify_only_if_the_seal_has_the_key(release, tmp_path, has_config):
+    with (node := Node(release, tmp_path)).running():
+        node.save_snapshot()
+    result = node.caveau(
+        "operator", "verify", "-keys-file=-", *[f"-config={node.config_file}"] * has_config, "old.snap"
+    )
+    if has_config:
+        assert result.returncode == 0
+        return
+    with release.fixed():
+        assert result.returncode == 1
+
+
 @pytest.mark.parametrize("has_new_seal", [True, False])
 def test_a_standby_reports_on_its_own_seals(release, tmp_path, has_new_seal):
     seal = f'seal "static" {{\n name = "new"\n priority = 2\n current_key_id = "1"\n current_key = "{"cd" * 32}"\n}}\n'
