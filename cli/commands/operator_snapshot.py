@@ -97,7 +97,7 @@ def restore(run: Invocation) -> int:
             raise
     if undone := response.status == 200 and response.body and json.loads(response.body).get("warnings"):
         lines = "".join(f"\n  - {printable(text)}" for text in undone)
-        terminal.warn(f"The restore has also undone these changes:\n{lines}\n")
+        terminal.warn(f"The restore has also had these effects:\n{lines}\n")
     if run.flags.get_bool("force"):
         terminal.warn(terminal.wrap(
             "The server now has the unseal keys from the time of the snapshot; no other keys are valid. "
