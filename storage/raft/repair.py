@@ -42,8 +42,9 @@ def inspect(path: Path) -> Position:
 def force(path: Path, servers: Sequence[Server]) -> Position:
     """Replace the configuration with ``servers``, and apply the whole log, committed or not.
 
-    This is safe only on the most up-to-date surviving node. The node also gives up its disk ID, so that it is no member
-    for any lost node. The configuration cannot list all of those, because some may have joined while this node was off.
+    This is safe only on the most up-to-date surviving node. A node that leaves others behind also gives up its disk ID,
+    so that it is no member for any lost node. The configuration cannot list all of those, because some may have joined
+    while this node was off.
     """
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs at least one voter")
@@ -55,8 +56,13 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
             )
         unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
         state_machine.apply(to_updates(unapplied))
-        dropped = dropped_disks(log.previous_configuration, log.configuration, servers, read_disk_id(path))
-        _delete_identity(path)  # first, because an interrupted recovery takes the old ID from the old configuration
+        own_disk_id = ""
+        # If all of its members stay, this node is joining them: they may be running, or have been recovered before it,
+        # and would take it for a replaced disk under a new ID.
+        if len(servers) == 1 or {old.id for old in log.configuration.servers} - {server.id for server in servers}:
+            own_disk_id = read_disk_id(path)
+            _delete_identity(path)  # first, because an interrupted recovery takes the old ID from the old configuration
+        dropped = dropped_disks(log.previous_configuration, log.configuration, servers, own_disk_id)
         configuration = Configuration(tuple(servers), state_machine.index, dropped)
         state_machine.force_configuration(configuration)
         log.reset(state_machine.index, state_machine.term, configuration)

@@ -226,6 +226,27 @@ async def test_a_regrown_cluster_restarts_while_the_lost_nodes_run(tmp_path):
         await eventually(lambda: b.raft_status.removed, 60)  # It still believes a member.
 
 
+@pytest.mark.parametrize("survivors", ["ab", "abcd"])
+async def test_survivors_can_apply_the_new_members_one_restart_at_a_time(tmp_path, survivors):
+    async with three_servers(tmp_path) as servers:
+        a = servers.nodes["a"]
+        await servers.add_spare("d").start()
+        await servers.unseal("d")
+        servers.nodes["d"].token = a.token
+        await eventually(lambda: len(a.raft_status.configuration.voters) == 4, 60)
+        members = [Server(name, address_of(a, name)) for name in survivors]
+        for name in servers.nodes.keys() - {*survivors}:
+            await servers.nodes[name].stop()
+        for name in survivors:
+            await asyncio.sleep(10)
+            await servers.nodes[name].stop()
+            await asyncio.to_thread(force, servers.nodes[name].home / "data", members)
+            await servers.start(name)
+        await asyncio.sleep(10)
+        for name in survivors:
+            await servers.nodes[name].write(f"sys/mounts/{name}", type="kv")
+
+
 async def test_a_second_recovery_takes_back_the_nodes_that_the_first_has_omitted(tmp_path):
     async with three_servers(tmp_path) as servers:
         nodes = list(servers.nodes.values())

@@ -124,7 +124,7 @@ async def test_a_member_with_a_damaged_disk_id_stays_a_member(tmp_path):
         assert not await asyncio.to_thread((tmp_path / "c/removed").exists)  # which would stop release 0.8.0
 
 
-async def test_the_leader_records_the_new_disk_ids_after_a_recovery(tmp_path):
+async def test_the_leader_records_the_disks_again_after_a_recovery(tmp_path):
     async with cluster(tmp_path, *"ab", patience=1) as (nodes, key):
         before = nodes[0].cluster.engine.status.configuration.servers
         assert all(server.disk_id for server in before)
@@ -133,9 +133,7 @@ async def test_the_leader_records_the_new_disk_ids_after_a_recovery(tmp_path):
             await asyncio.to_thread(force, node.store.settings.path, [Server(s.id, s.address) for s in before])
         for position in range(2):
             await restart(nodes, position, tmp_path, key)
-        new, engine = [node.cluster.disk_id for node in nodes], nodes[0].cluster.engine
-        assert {server.disk_id for server in before}.isdisjoint(new)
-        await eventually(lambda: [server.disk_id for server in engine.status.configuration.servers] == new)
+        await eventually(lambda: nodes[0].cluster.engine.status.configuration.servers == before)
 
 
 async def test_a_member_returns_once_its_mistyped_node_id_is_corrected(tmp_path):
