@@ -41,10 +41,17 @@ def _short_experiment(rng: random.Random, seed: int) -> Iterator[str]:
     """One theme, with a few settings and other faults. With every fault at once, a cluster would only be down."""
     themes = (
         _failovers, _minority, _snapshots, _late_messages, _deposed_leader, _crashes, _failovers, _damage, _minority,
-        _membership, _rival_changes, _slow_disk,
+        _membership, _rival_changes, _slow_disk, _needless_snapshot, _rival_snapshots, _forgetful_voter, _readmission,
+        _needless_snapshot,
     )  # fmt: skip
     theme = themes[seed % len(themes)]  # in turn, so that even a short search tries all of them
-    counts = {_minority: (3, 4, 5, 5), _membership: (1, 2, 3, 4, 5), _rival_changes: (3, 4, 4, 4, 5)}
+    counts = {
+        _minority: (3, 4, 5, 5),
+        _membership: (1, 2, 3, 4, 5),
+        _rival_changes: (3, 4, 4, 4, 5),
+        _readmission: (3, 4, 4),
+        _forgetful_voter: (3, 3, 5, 5),
+    }
     count = rng.choice(counts.get(theme, (3, 3, 3, 5)))
     nodes = [f"n{number + 1}" for number in range(count)]
     yield f"nodes = {count}"
@@ -65,16 +72,20 @@ def _short_experiment(rng: random.Random, seed: int) -> Iterator[str]:
         "leases = off": 0.15,
         "check-quorum = off": 0.15,
     }
+    if theme is _needless_snapshot:  # The follower must get many entries without a response, and the snapshot in time.
+        odds |= {"stress = small-batches": 0.1, "stress = fast-reconnect": 1.0}
     yield from (line for line, probability in odds.items() if rng.random() < probability)
     yield from theme(rng, nodes)
     for _ in range(rng.choice((0, 0, 1, 2, 5))):
         yield _any_fault(rng, nodes)
-    if rng.random() < (0.9 if theme in (_snapshots, _late_messages) else 0.3):
+    if rng.random() < (0.9 if theme in (_snapshots, _late_messages, _rival_snapshots, _readmission) else 0.3):
         yield "stress = duplicates"
     if theme in (_late_messages, _slow_disk):  # Only the damaged log has the latest entries, which are not committed.
         yield from ("at 2.6s for 0.1s: writers = 50/s", "at 2.6s for 0.1s: drop AppendEntriesResponse")
         yield f"at 2.7s: corrupt-disk {rng.choice(nodes)}"
-    seconds = {_failovers: 6, _rival_changes: 6, _slow_disk: 3}.get(theme, 4)
+    seconds = {_failovers: 6, _rival_changes: 6, _slow_disk: 3, _needless_snapshot: 3, _forgetful_voter: 5}.get(
+        theme, 4
+    )
     yield f"at {seconds}s: end"
 
 
@@ -221,6 +232,77 @@ def _snapshots(rng: random.Random, nodes: list[str]) -> Iterator[str]:
         yield "at 2.85s for 0.2s: drop AppendEntriesResponse"
 
 
+def _needless_snapshot(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A leader misses a follower's responses, and sends it a snapshot of entries that it has, or has even compacted."""
+    node, others, at = nodes[-1], " ".join(nodes[1:-1]), rng.uniform(0.5, 0.8)
+    yield f"at 0.1s for {at - 0.1:.2f}s: writers = 50/s"
+    yield f"at 0.1s for {at + 0.04:.2f}s: drop AppendEntriesResponse {node} -> n1"
+    if rng.random() < 0.7:  # its log goes beyond the snapshot, but it does not know what is committed
+        yield f"at {at - 0.3:.2f}s for 0.8s: rtt n1 | {others} = {rng.choice((200, 250))}ms"
+        yield f"at {at - 0.05:.2f}s for {_time(rng, 0.3, 0.6)}: drop AppendEntries n1 -> {node}"
+        yield f"at {at + 0.05:.2f}s for 0.4s: drop AppendEntriesResponse {others} -> n1"
+    else:  # the snapshot is outdated when it arrives
+        yield f"after {at:.2f}s when n1 sends InstallSnapshot: snapshot {node}"
+    yield from (f"at {at + 0.1:.2f}s: snapshot n1", f"at {at + 0.14:.2f}s: disconnect n1 | {node}")
+
+
+def _rival_snapshots(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A follower needs one snapshot after another, while the leader or the members change during the slow copy."""
+    node = nodes[-1]
+    if rng.random() < 0.5:  # copies of the messages of each transfer arrive during the next one
+        yield from ("stress = short-log", f"disk-delay {node} = 40ms", "at 0.1s for 2.5s: writers = 10/s")
+        for at in (0.1, 1.0, 1.9, 2.8):
+            yield from (f"at {at}s: snapshot {node}", f"at {at + 0.1:.1f}s: corrupt-state {node}")
+        return
+    for at in (0.1, 1.5):
+        yield f"at {at}s for 0.5s: writers = 30/s"
+        yield f"at {at}s for 0.6s: {rng.choice(('kill {}', 'drop AppendEntries {}')).format(node)}"
+        yield from (f"at {at + 0.55:.2f}s: snapshot all", f"at {at + 0.6:.2f}s: disconnect {node}")
+    at = rng.choice((0.1, 1.5)) + 0.58
+    change = rng.choice((f"transfer {nodes[1]}", f"transfer {nodes[1]}", f"demote {node}", f"remove {node}"))
+    yield f"at {at:.2f}s for 0.6s: disk-delay n1 = {rng.choice((150, 400))}ms"
+    yield f"at {_time(rng, at, at + 0.4)}: {change}"
+
+
+def _forgetful_voter(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A node loses entries that only it and the leader have. Before it has caught up, it must vote or take over."""
+    node, behind = nodes[1], " ".join(nodes[len(nodes) // 2 + 1 :])
+    change = rng.choice(("", "", f"demote {nodes[-1]}", f"remove {nodes[-1]}", f"promote {nodes[-1]}"))
+    if change.startswith("promote"):
+        yield f"at 0.05s: demote {nodes[-1]}"
+    else:
+        yield f"at 0.1s for 4s: drop AppendEntries n1 -> {behind}"
+    if change:  # it must ask the members of two configurations
+        yield from ("at 0.4s for 1.5s: drop AppendEntriesResponse", f"at 0.42s: {change}")
+        yield f"at 0.45s for {_time(rng, 0.5, 1.5)}: partition {node} | {nodes[-1]}"
+    yield from ("at 0.5s for 3s: drop AppendEntries n1 -> others", f"at 0.5s: corrupt-disk {node}")
+    if len(nodes) == 5 and not change and rng.random() < 0.7:
+        yield f"at {_time(rng, 0.4, 0.6)}: corrupt-disk {nodes[2]}"
+    yield f"after 0.5s when {node} receives RecoveryResponse 6 times: transfer {node}"
+    for at in (1.3, 2.0, 2.7):
+        yield f"at {_time(rng, at, at + 0.5)}: timeout {rng.choice((node, nodes[-1], nodes[-1]))}"
+    if rng.random() < 0.7:
+        yield "pre-vote = off"
+    if rng.random() < 0.5:
+        yield f"at {_time(rng, 1.2, 2)} for 2s: kill n1"
+
+
+def _readmission(rng: random.Random, nodes: list[str]) -> Iterator[str]:
+    """A removed node is added again, while the notice of its removal is on its way, or unknown to a follower."""
+    node, at = nodes[-1], rng.uniform(0.6, 1.4)
+    yield from (f"at 0.1s: remove {node}", f"at {at:.2f}s: add {node}")
+    if rng.random() < 0.5:  # it keeps running, and asks for votes
+        yield f"at 0.1s for {at - 0.1:.2f}s: drop NodeRemoved"
+        yield from (f"at {_time(rng, 0.2, at)}: timeout {node}" for _ in range(2))
+    if rng.random() < 0.6:  # this node still gets heartbeats, so it takes its configuration for the current one
+        yield f"at {at - 0.05:.2f}s: stall n1 -> {nodes[1]}"
+        yield from (f"at {at + 0.3 + 0.15 * step:.2f}s: timeout {node}" for step in range(6))
+    else:
+        yield f"at {_time(rng, 0.2, at)} for 1.5s: drop AppendEntries n1 -> {nodes[1]}"
+    if rng.random() < 0.5:
+        yield f"at {_time(rng, 0.2, 2.5)}: {rng.choice((f'transfer {nodes[1]}', f'disconnect {node}'))}"
+
+
 def _slow_disk(rng: random.Random, nodes: list[str]) -> Iterator[str]:
     """Requests collect while a follower waits for its disk. It then handles them all at once, or loses its power."""
     node = rng.choice(nodes[1:])
@@ -238,6 +320,9 @@ def _late_messages(rng: random.Random, nodes: list[str]) -> Iterator[str]:
     if rng.random() < 0.5:
         yield from ("stress = erratic-disks", f"at {_time(rng, 0.1, 0.5)}: snapshot all")
     yield f"at 0.55s: transfer {rng.choice(nodes[1:])}"
+    if rng.random() < 0.3:  # TimeoutNow reaches a node that can no longer take over
+        action = rng.choice(("timeout followers", "timeout followers", "demote follower"))
+        yield f"when leader sends TimeoutNow: {action}"
     yield f"at {_time(rng, 0.6, 0.9)}: transfer n1"
     yield f"after 0.6s when n1 becomes leader for {_time(rng, 0.3, 1)}: drop AppendEntriesResponse"
 

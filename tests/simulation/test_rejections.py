@@ -59,6 +59,21 @@ async def test_a_copy_is_rejected_and_reported_until_it_stops(tmp_path, sends_in
         assert not problems_of(a)
 
 
+async def test_a_copy_does_not_displace_a_running_node_whose_address_does_not_respond(tmp_path, monkeypatch):
+    """Behind NAT, a member can connect to its peers although they cannot reach it."""
+    async with three_servers(tmp_path) as servers:
+        a, b, c = servers.nodes.values()
+        address = address_of(a, "c")
+        for node in (a, b):
+            monkeypatch.setattr(node._process.ha.store.transport.gatekeeper, "probe", lambda _: asyncio.sleep(0))
+        copy = await start_copy(servers, "c")
+        await eventually(lambda: "has the identity of node c" in problems_of(a), 60)
+        await a.write("sys/mounts/kv", type="kv")
+        index = a.raft_status.commit_index
+        await eventually(lambda: c.raft_status.last_applied >= index, 60)
+        assert (copy.raft_status.last_index < index, address_of(a, "c")) == (True, address)
+
+
 async def test_a_leader_reports_its_own_copy(tmp_path):
     async with three_servers(tmp_path) as servers:
         a = servers.nodes["a"]
