@@ -163,6 +163,7 @@ class SimulatedHost:
         transport = SimulatedTransport(self._wires, self._names, self._name, clock)
         watched = TracingTransport(self._name, transport, record, clock)
         self.storage = SimulatedStorage(self._name, self._disk, self.state, self._segment_bytes)
+        self.storage.copy_worker.lag = lambda: self._disk.delay  # the copy for a snapshot is a file
         if self._may_lose_power:
             self.storage.commit_worker.head_start = lambda: SYNC_SECONDS[0] + self._disk.delay
         if self._is_erratic:

@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 from ...framework.errors import StoreError
 from ...storage.raft.consensus.outputs import BackgroundRunner
-from ...storage.raft.consensus.raft import AppendEntriesDelayed
+from ...storage.raft.consensus.raft import AppendEntriesDelayed, RemovedFromCluster
 from ...storage.raft.consensus.read_index import ReadCallback
 from ...storage.raft.state_machine.base import Update
 from ...storage.raft.transport.messages import Message, ReadIndex, ReadIndexResponse
@@ -159,6 +159,9 @@ class _ObservedRaft(TracedRaft):
         step = self._step = self._begin_step(**inputs)
         try:
             return action()
+        except RemovedFromCluster:
+            step.stops = True
+            raise
         finally:  # a node that stops with an error may have broken a rule first
             self._step = None
             self._state = self._read_state(step.before.log)

@@ -341,6 +341,9 @@ def _removal(step: Step) -> str | None:
     for peer, _ in step.sends(NodeRemoved):
         if configuration.find(peer) or configuration.index > step.after.commit:
             return f"sent NodeRemoved to {peer}, although no committed configuration had removed it"
+    removed_at = step.received.configuration_index if isinstance(step.received, NodeRemoved) else 0
+    if step.stops and (not configuration.servers or removed_at < configuration.index <= step.after.applied):
+        return f"stopped for its removal in entry {removed_at}, although it had been added since"
     return None
 
 

@@ -250,7 +250,8 @@ def _rival_snapshots(rng: random.Random, nodes: list[str]) -> Iterator[str]:
     """A follower needs one snapshot after another, while the leader or the members change during the slow copy."""
     node = nodes[-1]
     if rng.random() < 0.5:  # copies of the messages of each transfer arrive during the next one
-        yield from ("stress = short-log", f"disk-delay {node} = 40ms", "at 0.1s for 2.5s: writers = 10/s")
+        yield from (f"disk-delay {node} = 40ms", "at 0.1s for 2.5s: writers = 10/s")
+        yield f"at 0.1s for 3s: rtt {node} = {rng.choice((10, 100))}ms"
         for at in (0.1, 1.0, 1.9, 2.8):
             yield from (f"at {at}s: snapshot {node}", f"at {at + 0.1:.1f}s: corrupt-state {node}")
         return
@@ -261,7 +262,9 @@ def _rival_snapshots(rng: random.Random, nodes: list[str]) -> Iterator[str]:
     at = rng.choice((0.1, 1.5)) + 0.58
     change = rng.choice((f"transfer {nodes[1]}", f"transfer {nodes[1]}", f"demote {node}", f"remove {node}"))
     yield f"at {at:.2f}s for 0.6s: disk-delay n1 = {rng.choice((150, 400))}ms"
-    yield f"at {_time(rng, at, at + 0.4)}: {change}"
+    yield f"at {_time(rng, at, at + 0.3)}: {change}"
+    if rng.random() < 0.5:  # a transfer would wait for the slow disk, but this election does not
+        yield from ("leases = off", "pre-vote = off", f"at {_time(rng, at, at + 0.3)}: timeout {nodes[1]}")
 
 
 def _forgetful_voter(rng: random.Random, nodes: list[str]) -> Iterator[str]:

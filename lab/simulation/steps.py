@@ -249,6 +249,7 @@ class Step:
     transmitted: list[tuple[str, Message]] = field(default_factory=list)
     reads: list[Read] = field(default_factory=list)
     installed: Position | None = None  # the last entry of a snapshot that has replaced the state machine
+    stops: bool = False  # because it takes itself for removed
     has_torn_write: bool = False  # after a restart, its disk still has records beyond the end of its log
 
     # ``finish`` derives the remaining fields.
