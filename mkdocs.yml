@@ -109,6 +109,7 @@ nav:
       - experiment-language.md
       - failover-time.md
   - Reference:
+      - glossary.md
       - reference.md
       - CLI reference: []
       - API reference: []
