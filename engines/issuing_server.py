@@ -26,8 +26,10 @@ async def report_if_elsewhere(
     ``exists`` looks it up at ``server``, which may only be a new address of the server that has issued it.
     """
     issuer = lease.internal.get("server")  # missing in leases from Vault and from 0.9.0
+    if not issuer or issuer == _name(server):
+        return
     is_repeated_cleanup = req.op == "recover"
-    if issuer and issuer != _name(server) and not is_repeated_cleanup and not await exists():
+    if not is_repeated_cleanup and not await exists():
         reason = f"it was issued by {issuer}, and {_name(server)}, which the mount now uses, does not know it"
         await system.report_unconfirmed(lease.id, lease.internal, reason)
 

@@ -52,19 +52,19 @@ def test_empty_versions_do_not_mean_the_latest_version(caveau: Runner, action: s
 
 def test_put_warns_about_dropped_keys_at_a_terminal(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     at_terminal(monkeypatch)
-    with serving(MOUNT, CURRENT, WRITTEN) as stub:
+    with serving(MOUNT, WRITTEN, CURRENT) as stub:
         code, _, err = run(caveau, stub, "kv", "put", "secret/db", "password=new")
     assert code == 0
     assert "no longer has: host, user." in err
-    assert [request.method for request in stub.requests] == ["GET", "GET", "PUT"]
+    assert [request.method for request in stub.requests] == ["GET", "PUT", "GET"]
     assert "u" not in err.split(":")[0]
 
 
 def test_put_does_not_warn_if_no_keys_are_dropped(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:
     at_terminal(monkeypatch)
-    with serving(MOUNT, CURRENT, WRITTEN) as stub:
+    with serving(MOUNT, WRITTEN, CURRENT) as stub:
         assert run(caveau, stub, "kv", "put", "secret/db", "password=n", "user=u", "host=h", "x=y")[2] == ""
-    with serving(MOUNT, StubResponse(403, {"errors": ["permission denied"]}), WRITTEN) as stub:
+    with serving(MOUNT, WRITTEN, StubResponse(403, {"errors": ["permission denied"]})) as stub:
         assert run(caveau, stub, "kv", "put", "secret/db", "password=new")[::2] == (0, "")
     with serving(OLD_MOUNT, StubResponse(200, {"data": {"a": 1}}), StubResponse(204)) as stub:
         assert "no longer has: a." in run(caveau, stub, "kv", "put", "secret/db", "b=1")[2]
