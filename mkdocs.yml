@@ -128,6 +128,7 @@ nav:
       - troubleshooting.md
       - upgrading.md
       - backup.md
+      - repair.md
       - cluster.md
       - postgresql-cluster.md
       - helm.md

@@ -361,7 +361,7 @@ class Cluster(ClusterNode):
         else:
             job.fail(
                 f"the cluster has no active node because this node cannot reach {names}: start and unseal "
-                "those nodes. If they are permanently lost, see docs/backup.md to recover from lost quorum"
+                "those nodes. If they are permanently lost, see docs/cluster.md to recover from lost quorum"
             )
 
     def _report_unhealthy_members(self) -> None:

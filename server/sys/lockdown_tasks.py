@@ -46,7 +46,7 @@ _MOUNT_TASKS = {
     ),
     "pki": (
         "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged. If one "
-        'issues the certificate of this server, start with it: see "Replace a leaked CA" in docs/home.md.'
+        'issues the certificate of this server, start with it: see "Replace a leaked CA" in docs/theft.md.'
     ),
     "ssh": "Replace the CA, and remove the old one from all hosts and clients.",
     "transit": "Rotate each key, rewrap its data, and raise min_decryption_version. Old signatures can be forged.",

@@ -27,7 +27,10 @@ _log = logging.getLogger("caveau.storage.raft.driver")
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
 _READ_ONLY_HINT = "Download a snapshot before any restart. The node resumes automatically once the disk is writable"
-_DIVERGED_HINT = "Either node may have the only good copy, so read docs/raft.md before you empty a data directory"
+_DIVERGED_HINT = (
+    'Either node may have the only good copy, so read "Raft errors" in docs/troubleshooting.md before you empty a data '
+    "directory"
+)
 _RECOVERING = "the files of this node are damaged. It resumes in a few seconds, and gets a good copy from its peers"
 _HEALING = "the files of this node are damaged, and it is trying to heal itself; try again"
 _MIN_HEALING_INTERVAL_SECONDS = 2.0

@@ -8,7 +8,7 @@ An exact copy is used if there is one. Otherwise:
 
 Index entries are then derived from their records (see ``links/``).
 
-See docs/backup.md for what this guarantees.
+See docs/repair.md for what this guarantees.
 """
 
 from __future__ import annotations

@@ -56,7 +56,7 @@ class LostWrites:
             )
         return (
             f"acknowledged writes may have been lost to storage damage that was found at {alarm.time}. {data_time}"
-            "Revoked tokens and deleted permissions may be valid again. Check them as described in docs/backup.md, "
+            "Revoked tokens and deleted permissions may be valid again. Check them as described in docs/repair.md, "
             f"and then acknowledge this with: {ACKNOWLEDGE_COMMAND}"
         )
 

@@ -69,8 +69,8 @@ def test_a_node_that_has_joined_must_be_removed_first(home):
 
 
 def test_the_guide_replaces_the_ca_and_keeps_its_name_constraints(home):
-    page = (Path(__file__).parents[3] / "docs/home.md").read_text()
-    recipe = re.search(r"(?s)### Replace a leaked CA.*?```sh\n(.*?)sudo systemctl", page)[1]
+    page = (Path(__file__).parents[3] / "docs/theft.md").read_text()
+    recipe = re.search(r"(?s)## Replace a leaked CA.*?```sh\n(.*?)sudo systemctl", page)[1]
     recipe = recipe.replace("sudo ", "").replace("/etc/", "~/.config/")
     file = Path(home.environment["VAULT_CACERT"])
     old = x509.load_pem_x509_certificate(file.read_bytes())
