@@ -155,12 +155,14 @@ def _conclusion(outcome: Outcome) -> list[str]:
         paragraphs.append("All tokens, including root tokens, will be revoked when the server is unsealed.")
     elif outcome.needs_alarm:
         paragraphs.append(
-            "A revoked token may be valid again. To revoke all tokens, run this command again with -revoke-tokens."
+            "A revoked token may be valid again. To revoke all tokens, run this command again with -revoke-tokens "
+            "before you start the server. Every user and application must then log in again."
         )
     if outcome.has_loss or outcome.revokes_tokens:
         paragraphs.append(
             'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
-            'command installed the server. "caveau setup -restore" goes back to a snapshot completely.'
+            "command installed the server. To replace the repaired data of such a server with a snapshot, run "
+            '"caveau setup -restore=FILE".'
         )
     if RepairResult.REBUILT in outcome.results.values():
         paragraphs.append(REBUILT_NOTE)
@@ -170,7 +172,10 @@ def _conclusion(outcome: Outcome) -> list[str]:
             "explains how to restore or delete them."
         )
     if outcome.needs_alarm or outcome.revokes_tokens:
-        paragraphs.append(f"The server warns about lost writes until you run: {ACKNOWLEDGE_COMMAND}")
+        paragraphs.append(
+            "The server warns about lost writes until you acknowledge them. Repeat your recent revocations and policy "
+            f"changes, and then run: {ACKNOWLEDGE_COMMAND}"
+        )
     if outcome.needs_rekey:  # repeated, because a long report has scrolled off the screen
         paragraphs.append(" ".join((f"{REKEY_WARNING}.", *REKEY_ADVICE)))
     return paragraphs

@@ -18,6 +18,7 @@ REKEY_ADVICE = (
     "Only an older copy of the sealed root key could decrypt the data.",
     'As soon as the server is unsealed, run "caveau operator rekey".',
 )
+_GAPS_HEADING = "Other entries may be missing. Their names are unknown, but their storage keys would sort"
 _CONSENT_HEADING = (
     "Restored to an earlier version only with your consent, because this can undo a deny rule, a revocation, a new "
     "password, a disabled user or an MFA requirement"
@@ -75,7 +76,7 @@ class Outcome:
                 key for key in self.results.keys() - self.needs_consent if self.results[key] is result
             )
         sections[_CONSENT_HEADING] = self._names(self.needs_consent)
-        sections["Other entries may be missing, in the order of storage keys"] = [*map(self._describe, self.gaps)]
+        sections[_GAPS_HEADING] = [*map(self._describe, self.gaps)]
         sections["Writes may have been lost, and it is unknown which entries they changed"] = self.lost_writes
         return ((heading, lines) for heading, lines in sections.items() if lines)
 

@@ -214,11 +214,12 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
     if outcome.worse_because and not request.should_revoke_tokens(outcome):
         raise Declined(
             f"A repair would be worse than restoring the snapshot {outcome.snapshot}, because {outcome.worse_because}. "
-            "A restore also undoes every revocation since the snapshot, so the tokens that you have revoked will work "
-            "again until you revoke them again. "
             'To restore it, run "caveau setup -restore=FILE" if that command installed the server. Otherwise, copy the '
             'snapshot to another directory, move the data directory aside, start the server, and run "caveau operator '
-            'raft snapshot restore -force FILE". To repair the files anyway, add -revoke-tokens.'
+            'raft snapshot restore -force FILE". '
+            "A restore also undoes every revocation since the snapshot, so the tokens that you have revoked will work "
+            "again until you revoke them again. To repair the files anyway, add -revoke-tokens. That revokes every "
+            "token, including root tokens, so every user and application must log in again."
         )
     if not outcome.was_decrypted and (salvage.gaps or salvage.matches_digest() is False):
         raise Declined(
@@ -227,9 +228,10 @@ def _check_conditions(request: Request, salvage: Salvage, outcome: Outcome) -> N
         )
     if outcome.needs_consent and request.allow_older is None and not request.confirm_older():
         raise Declined(
-            "Without the entries that need your consent, a repair could lock you out, which is worse than restoring "
-            "the snapshot. To take them from the snapshot, run the command again with -allow-older. To take only "
-            "those that unsealing needs, use -allow-older=false."
+            "The report lists lost entries that need your consent, because their older versions can give back access "
+            "that you have revoked. To take them from the snapshot, run the command again with -allow-older. To take "
+            "only those that unsealing needs, use -allow-older=false. The others then stay damaged, which could lock "
+            "you out."
         )
 
 
