@@ -18,6 +18,7 @@ class ProblemKind(NamedTuple):
 
 _VERIFY = "Run `caveau operator verify` to see how to fix it."
 _RETRIED = "Fix the cause. The server retries automatically."
+_RELOAD = "reload the server with SIGHUP (`systemctl reload caveau`)"
 _IF_READ_ONLY = (
     "If the disk has become read-only, download a snapshot before any restart, because the server may not start again."
 )
@@ -51,31 +52,37 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "storage_index": ProblemKind(
         "An index disagrees with its records",
-        "Run `caveau operator verify -repair`, and then repeat your recent revocations.",
+        "A revocation may have missed tokens or leases. Run `caveau operator verify -repair`, and then repeat your "
+        "recent revocations.",
         ends_with_role=True,
     ),
     "storage_replaced": ProblemKind(
         "The disk is failing",
-        "Replace the disk. Then delete the directory with the damaged files, and run `caveau operator verify`.",
+        "Replace the disk, as described in docs/repair.md. Then delete the directory in which the server has set the "
+        "damaged data aside, and run `caveau operator verify`.",
     ),
     "storage_no_copy": ProblemKind(
         "This node has no copy from which to heal itself",
-        "Make sure that the disk has free space, and repair any damage. The node then makes a new copy.",
+        "Make sure that the disk has free space, and run `caveau operator verify` to see whether there is damage to "
+        "repair. The node then makes a new copy automatically.",
     ),
     "storage_outdated": ProblemKind(
         "A snapshot is newer than the data",
-        "Restore or copy that snapshot if you need it. No schedule deletes old snapshots until you restore it, or run "
-        "`caveau delete sys/storage/lost-writes`.",
+        "The snapshot may have changes that this server lacks. To get them back, restore it. To keep the current data "
+        "instead, copy the snapshot elsewhere if you may need it, and run `caveau delete sys/storage/lost-writes`. "
+        "Until you do one of these, no schedule deletes old snapshots.",
     ),
     "snapshots_kept": ProblemKind(
         "A schedule has found snapshots that it has not taken",
-        "If this server has lost its data, restore the newest of them. If a copy of it is running, stop the copy. Then "
-        "dismiss this problem by running `caveau delete` with its path. The schedule does not delete them.",
+        "If this server has lost data, restore the newest of those snapshots. If a copy of this server is running, "
+        "stop the copy. Then, or to keep the data as it is, dismiss this problem with `caveau delete "
+        "sys/storage/raft/snapshot-auto/kept/SCHEDULE`. The schedule does not delete those snapshots.",
         ends_with_role=True,
     ),
     "restore": ProblemKind(
         "A restore has undone a change",
-        "Repeat the change if you still need it. Then run `caveau delete sys/storage/restore-report`.",
+        "Repeat the change if you still need it. Then dismiss this problem with `caveau delete "
+        "sys/storage/restore-report`.",
         ends_with_role=True,
     ),
     "storage_scrub": ProblemKind(
@@ -90,30 +97,44 @@ KINDS: Final[dict[str, ProblemKind]] = {
     "clock_skew": ProblemKind(
         "The clocks of the nodes differ", "Synchronize the clocks of all nodes, such as with NTP."
     ),
-    "seal": ProblemKind("A seal is failing", "Restore access to the seal's key before you restart the server."),
+    "seal": ProblemKind(
+        "A seal is failing",
+        "Restore access to the seal's key before you restart the server, or it may stay sealed.",
+    ),
     "start_files": ProblemKind(
         "The server would not start again",
-        "Restore the file, and run `caveau operator verify`. Do not restart before that. If you have no copy of a "
-        "seal's key, export your secrets now.",
+        "Do not restart the server. Restore the missing or damaged file from your copy, and run `caveau operator "
+        "verify`. If it is the unseal key and you have no copy, copy your secrets to a new server now, as described in "
+        "docs/leaving.md.",
     ),
     "seal_token": ProblemKind(
-        "A seal's token is not being renewed", "Check the transit server, or restart with a new periodic token."
+        "A seal's token is not being renewed",
+        "Once the token expires, this server cannot unseal itself. Check that the transit server is reachable. If the "
+        "token cannot be renewed, create a periodic token there, give it to the seal, and restart this server.",
     ),
     "unseal": ProblemKind("The server cannot unseal itself", _RETRIED),
     "audit": ProblemKind(
-        "An audit device is failing", "Fix its destination. Requests fail while no audit device can record them."
+        "An audit device is failing",
+        "Check that its file is writable and its disk has free space, or that its receiver is reachable. Requests fail "
+        "while no audit device can record them.",
     ),
-    "log_rotation": ProblemKind("A log file keeps growing", "Let the server create and rename files in its directory."),
-    "reload": ProblemKind("The configuration was not reloaded", "Fix the cause, and reload the server again."),
+    "log_rotation": ProblemKind(
+        "A log file keeps growing",
+        "The server cannot rotate the file. Let the server's user create and rename files in that file's directory.",
+    ),
+    "reload": ProblemKind("The configuration was not reloaded", f"Fix the cause, and {_RELOAD} again."),
     "certificate_renewal": ProblemKind(
-        "A TLS certificate could not be obtained", "Fix the cause, and reload the server to retry immediately."
+        "A TLS certificate could not be obtained", f"Fix the cause. To retry immediately, {_RELOAD}."
     ),
     "certificate_files": ProblemKind(
-        "A new TLS certificate could not be loaded", "Install a matching certificate and key, and reload the server."
+        "A new TLS certificate could not be loaded",
+        f"The server still uses the previous certificate. Install a matching certificate and key, and {_RELOAD}.",
     ),
-    "certificate_expiry": ProblemKind("A TLS certificate expires", "Replace the certificate, and reload the server."),
+    "certificate_expiry": ProblemKind("A TLS certificate expires", f"Replace the certificate, and {_RELOAD}."),
     "disconnected": ProblemKind(
-        "This node cannot serve requests", "Check the database, the other nodes and the network."
+        "This node cannot serve requests",
+        "Check that this node can reach its database or, with Raft, that a majority of the nodes is running, unsealed "
+        "and reachable.",
     ),
     "cluster": ProblemKind("This node cannot take its part in the cluster", _RETRIED),
     "worker": ProblemKind(
@@ -126,7 +147,10 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "A notification URL is unusable",
         "Correct the `urls` of the server's `notify` block, or the file that they name, and restart the server.",
     ),
-    "heartbeat": ProblemKind("The heartbeat cannot be sent", "Check `heartbeat_url`, its service and the network."),
+    "heartbeat": ProblemKind(
+        "The heartbeat cannot be sent",
+        "Check `heartbeat_url` in the server's `notify` block, and that the server can reach that URL.",
+    ),
     "maintenance": ProblemKind("Routine maintenance is failing", _RETRIED),
     "overdue": ProblemKind(
         "A background job does not finish",
@@ -136,7 +160,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     "standby": ProblemKind("This standby cannot follow the active node", _RETRIED, ends_with_role=True),
     "cluster_member": ProblemKind(
         "A cluster member is unhealthy",
-        "Start and unseal the node. If it is lost, run `caveau operator raft remove-peer`.",
+        "Start and unseal the node. If it is permanently lost, run `caveau operator raft remove-peer NODE_ID`.",
         ends_with_role=True,
     ),
     "cluster_rejection": ProblemKind(
@@ -144,18 +168,20 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "ca_expiry": ProblemKind(
         "A CA certificate expires",
-        "Renew the CA (a root with its mount's `root/renew`), or make another issuer the default.",
+        "For a root CA, run `caveau write MOUNT/root/renew not_after=DATE`. For an intermediate CA, have a new "
+        "certificate signed, and make it the mount's default issuer.",
         ends_with_role=True,
     ),
     "ca_trust": ProblemKind(
         "Devices need the renewed CA certificate",
-        "Install it on each device, and run `caveau setup` again if it installed this server. "
-        "Then dismiss this problem by running `caveau delete` with its path.",
+        "Install the new certificate on each device. On a home server, also run `caveau setup` again. Then dismiss "
+        "this problem with `caveau delete MOUNT/issuer/ID`, using the path that this problem shows. That deletes the "
+        "CA's earlier certificate.",
         ends_with_role=True,
     ),
     "mount": ProblemKind(
         "A mount is out of service",
-        "Fix the cause, and then reload the plugin or restart the server.",
+        "Fix the cause, and then run `caveau plugin reload -mounts=MOUNT`, or restart the server.",
         ends_with_role=True,
     ),
     "plugin": ProblemKind("A plugin's background work is failing", _RETRIED, ends_with_role=True),
@@ -167,59 +193,68 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "reviewer_token": ProblemKind(
         "The reviewer token for Kubernetes logins expires or is rejected",
-        "Write the configuration again, with the token from a Secret of the type kubernetes.io/service-account-token. "
-        "Its account needs the ClusterRole system:auth-delegator.",
+        "Write the auth method's `config` again, with a `token_reviewer_jwt` that does not expire. Take it from a "
+        "Secret of the type kubernetes.io/service-account-token, whose service account has the ClusterRole "
+        "system:auth-delegator.",
         ends_with_role=True,
     ),
     "rotation_missed": ProblemKind(
-        "A rotation was skipped", "Rotate the credential manually, or wait for the next window.", ends_with_role=True
+        "A rotation was skipped",
+        "The old credential is still in use. Rotate it manually, or wait for the next scheduled rotation.",
+        ends_with_role=True,
     ),
     "revocation": ProblemKind(
         "An expired credential is still valid",
-        "Fix the mount's connection, and run `caveau lease revoke -sync` with the lease ID.",
+        "Make sure that the mount can reach the system that has the credential, and then run `caveau lease revoke "
+        "-sync LEASE_ID`.",
         ends_with_role=True,
     ),
     "abandoned_credentials": ProblemKind(
         "Credentials have lost their leases, and may still be valid",
         "List them with `caveau read sys/problems/abandoned-credentials`, and remove them from the other system. Then "
-        "run `caveau delete` with that path and `checksum=` followed by the checksum of the list.",
+        "dismiss this problem with `caveau delete sys/problems/abandoned-credentials checksum=CHECKSUM`, using the "
+        "checksum that the list shows.",
         ends_with_role=True,
     ),
     "database_setting": ProblemKind(
         "A database connection ignores a security option, so passwords may be sent without TLS",
-        "Write the connection again with a supported option.",
+        "Replace that option with a supported one, and write the connection's configuration again.",
         ends_with_role=True,
     ),
     "database_leftover": ProblemKind(
         "A revocation or rotation has left something in a database",
-        "Apply the remedy in the database. Then dismiss this problem by running `caveau delete` with its path.",
+        "The cause of this problem names the database users, and says what to do about them. Do that, and then dismiss "
+        "the problem with `caveau delete MOUNT/leftovers/CONNECTION`.",
         ends_with_role=True,
     ),
     "ldap_leftover": ProblemKind(
         "An LDAP directory has not confirmed a revocation",
         "Check the accounts in the directory, remove what is left of them, and correct the role's deletion_ldif. Then "
-        "dismiss this problem by running `caveau delete` with its path.",
+        "dismiss this problem with `caveau delete MOUNT/leftovers/ROLE`.",
         ends_with_role=True,
     ),
     "irrevocable_leases": ProblemKind(
         "Leases are irrevocable",
-        "List them with `caveau read sys/leases type=irrevocable`, fix the cause, and revoke them.",
+        "Their credentials may still be valid. List them and their errors with `caveau read sys/leases "
+        "type=irrevocable`. Fix the cause, and run `caveau lease revoke -sync LEASE_ID` for each.",
     ),
     "recovery": ProblemKind(
         "An interrupted operation could not be undone",
-        "Fix the mount's connection. To abandon the operation, run `caveau delete` with this path.",
+        "Make sure that the mount can reach the other system. The server retries automatically. To give up instead, "
+        "run `caveau delete sys/intents/ID`, and remove what the operation has created in that system yourself.",
         ends_with_role=True,
     ),
     "expiry": ProblemKind("Expired objects are not being processed", _RETRIED, ends_with_role=True),
     "cleanup": ProblemKind(
         "Obsolete data could not be deleted",
-        "Fix the cause. Unless the server retries automatically, repeat the operation.",
+        "Fix the cause. If the problem stays, repeat the tidy or deletion that has failed.",
         ends_with_role=True,
     ),
     "statistics": ProblemKind("Usage statistics are incomplete", _RETRIED, ends_with_role=True),
     "machine_behind": ProblemKind(
         "A change has not arrived on a machine",
-        "Run `caveau sync status` on the host. If it is often off, run `caveau machine tune NAME -notify=false`.",
+        "Run `caveau sync status` on the host to see why. If the host is often switched off, turn off this problem "
+        "with `caveau machine tune NAME -notify=false`.",
         ends_with_role=True,
     ),
     "webhook": ProblemKind(

@@ -34,7 +34,7 @@ _LOCKDOWN_TIMEOUT_SECONDS = 20.0
 _LOCKDOWN_POLL_INTERVAL_SECONDS = 0.5
 LEAKED_CA_WARNING = (
     "The cluster still trusts its CA from before the lockdown, until a majority of the voters is unsealed with the new "
-    "keys. Keep the cluster port blocked until sys/storage/raft/authority shows no overlap."
+    "keys. Keep the cluster port blocked until `caveau read sys/storage/raft/authority` shows that overlap is false."
 )
 
 

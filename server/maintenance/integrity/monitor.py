@@ -33,7 +33,7 @@ _log = logging.getLogger("caveau.server.integrity.monitor")
 INDEX_PROBLEM = "storage_index"
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20
-_REPLACED = "the disk has damaged the server's data. What was replaced is in"
+_REPLACED = "the disk has damaged the server's data. The damaged data has been replaced, and set aside in"
 
 
 class StorageMonitor:

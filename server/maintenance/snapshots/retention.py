@@ -94,7 +94,9 @@ class Retention:
         }
         directory = ledger.destination.rpartition("/")[0]
         return "; ".join(
-            f"{directory} has {kind} ({len(files)}, up to {max(files)})" for kind, files in groups.items() if files
+            f"{directory} has {kind} ({len(files)}, the newest is {max(files)})"
+            for kind, files in groups.items()
+            if files
         )
 
     def dismissed(self, name: str) -> FileLedger:

@@ -176,7 +176,7 @@ async def test_after_a_restore_on_an_empty_server_the_earlier_files_stay_and_are
             await take_due_snapshots(copy)
         *kept, _, _ = await files(tmp_path / "out")
         assert (kept, (await status(copy))["unrecorded_snapshots"]) == (before, 2)
-        await appears(copy.core, "snapshots_kept", f"(1, up to {before[1]})")
+        await appears(copy.core, "snapshots_kept", f"(1, the newest is {before[1]})")
         await copy.call("delete", f"{PATH}/kept/daily")
         assert not copy.core.problems.current()
 

@@ -105,7 +105,7 @@ def test_a_page_is_damaged(home):
     with max(home.data.glob("state-*.sqlite3")).open("r+b") as file:
         file.write(bytes(4096))
     home.start()
-    home.expect("has a problem: the disk is failing. Replace the disk.")
+    home.expect("has a problem: the disk is failing. Replace the disk, as described in docs/repair.md.")
     for directory in home.data.glob("damaged-*"):
         shutil.rmtree(directory)
     home.client.write("sys/storage/verify")

@@ -76,8 +76,8 @@ async def test_a_message_names_the_server_the_problem_and_the_remedy_but_no_secr
     await wait(server, 10)
     link = "Dashboard: https://vault.home.arpa/ui/"
     assert mailbox.messages == [
-        "Caveau on pi has a problem: an expired credential is still valid. Fix the mount's connection, and run "
-        f"`caveau lease revoke -sync` with the lease ID. {link}",
+        "Caveau on pi has a problem: an expired credential is still valid. Make sure that the mount can reach the "
+        f"system that has the credential, and then run `caveau lease revoke -sync LEASE_ID`. {link}",
         f"Caveau on pi no longer has this problem: an expired credential is still valid. {link}",
     ]
 
