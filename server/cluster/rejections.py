@@ -24,13 +24,13 @@ def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[
     if is_leader() and (peer := transport.gatekeeper.rejected_by(HAS_COPY)):
         causes[f"copy of {node}"] = (
             f"a second process has the identity of this node, and node {peer} rejects it. One of the two machines is "
-            f"probably a copy of the other: stop the process whose address the problems of node {peer} name"
+            f"probably a copy of the other: run `caveau status` on node {peer}, and stop the process that it names"
         )
     for connection in transport.open_connections:
         if connection.peer and connection.identity in transport.dropped_disks:
             lost = connection.identity[0]
             causes[f"old data of {lost}"] = (
-                f"node {lost} at {connection.host} was given up when this cluster was recovered, and is ignored. It "
+                f"node {lost} at {connection.host} was left out when this cluster was recovered, and is ignored. It "
                 "may serve outdated secrets: stop it, and empty its data directory before it joins again"
             )
     if peer := transport.gatekeeper.rejected_by(COPY):

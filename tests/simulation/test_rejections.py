@@ -148,7 +148,7 @@ async def test_a_recovered_cluster_ignores_the_nodes_that_it_has_given_up(tmp_pa
         await asyncio.sleep(20)
         await a.write("new/secret", value="1")
         assert a.raft_status.term < 10
-        assert "node b at 127.0.0.1 was given up" in problems_of(a)
+        assert "node b at 127.0.0.1 was left out" in problems_of(a)
         assert "the cluster was recovered on node a" in problems_of(b) or b.raft_status.removed
 
 
