@@ -1,14 +1,14 @@
 """Finds the key that an interrupted rotation has created, but not stored.
 
 AWS and Google choose the ID of a key, and keys have no label. If their response is lost, Caveau cannot tell its own key
-from one that somebody else has created, so it names the key instead of deleting it.
+from one that somebody else has created, so it lists the key as abandoned instead of deleting it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from ..framework.errors import InvalidRequest
+from ..framework.engine import Context
 from ..framework.messages import Intent
 
 _CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
@@ -25,20 +25,28 @@ class UnstoredKeys(dict[str, str]):
     They are kept in memory, because a failure of the store is the usual reason to need them.
     """
 
-    def find(self, intent: Intent, owner: str, keys: Mapping[str, float], known: Collection[str]) -> str | None:
-        """Return the ID of the key that ``intent`` has created, or None if there is none.
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def find(self, intent: Intent, owner: str, keys: Mapping[str, float], known: Collection[str]) -> str | None:
+        """Return the ID of the key that ``intent`` has certainly created. Otherwise, list those that it may have.
 
         ``keys`` has the creation times of the keys of ``owner``, and ``known`` the IDs of those that have another
-        origin. Raises InvalidRequest if it is uncertain, so that the intent stays listed until the key is gone.
+        origin.
         """
         if intent.id in self:
             return self[intent.id]
-        suspects = [
-            key for key, created in keys.items() if key not in known and was_created_around(created, intent.time)
-        ]
-        if suspects:
-            raise InvalidRequest(
-                f"an interrupted rotation may have created the key {' or '.join(suspects)} of {owner}. If you did not "
-                "create it, delete it at the cloud provider. Otherwise, delete this operation from sys/intents"
-            )
+        for key, created in keys.items():
+            if key not in known and was_created_around(created, intent.time):
+                await self._report(owner, key, "so delete it at the cloud provider unless you have created it")
         return None
+
+    async def report_unchecked(self, intent: Intent, owner: str) -> None:
+        """List the key that ``intent`` may have created, because the mount cannot look for it."""
+        await self._report(owner, self.get(intent.id, ""), "and the mount has no credentials to check that")
+
+    async def _report(self, owner: str, key: str, clause: str) -> None:
+        reason = f"an interrupted rotation may have created a key, {clause}"
+        await self._context.system.report_unconfirmed(
+            self._context.mount_point, {"username": owner, "key_id": key}, reason
+        )

@@ -31,7 +31,7 @@ class AwsRoot(RotatedSecret[C]):
         self._http = HttpClient()
         self._api: AwsApi[C] | None = None
         self._rotation_lock = asyncio.Lock()
-        self.unstored_keys = UnstoredKeys()
+        self.unstored_keys = UnstoredKeys(context)
 
     async def cleanup(self) -> None:
         await self._http.close()
@@ -74,7 +74,7 @@ class AwsRoot(RotatedSecret[C]):
             config = await self.system.transact(self.config_for_rotation)
             api = self._create_client(config)
             user = await self.prepare_rotation(config)
-            async with self.system.intend("rotation", {"user": user}) as intent:
+            async with self.system.intend("rotation", {"user": user, "old": config.access_key}) as intent:
                 new_key = await create_intended_key(self.system, intent, api, user)
                 self.unstored_keys[intent.id] = new_key.key_id
                 pending = {"user": user, "old": config.access_key, "new": new_key.key_id, "secret": new_key.secret}
@@ -86,15 +86,13 @@ class AwsRoot(RotatedSecret[C]):
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
         """Recover from an interrupted rotation by deleting the access key that was created but not stored."""
         async with self._rotation_lock:
-            config = await self.config(req.storage)
-            if config is None:  # There are no credentials left to delete it with.
+            config, user = await self.config(req.storage), intent.details["user"]
+            if config is None:
+                await self.unstored_keys.report_unchecked(intent, user)
                 return
             await self.check_no_rotation(req.storage)  # The new key of a pending rotation must not be deleted.
-            api, user = await self.api(req.storage), intent.details["user"]
-            keys = await list_access_keys(api, user)
-            if config.access_key not in keys:  # The configuration now belongs to another IAM user.
-                return
-            if lost_key := self.unstored_keys.find(intent, user, keys, {config.access_key}):
+            api, known = await self.api(req.storage), {config.access_key, intent.details.get("old", "")}
+            if lost_key := await self.unstored_keys.find(intent, user, await list_access_keys(api, user), known):
                 await delete_access_key(api, user, lost_key)
 
     def with_new_secret(self, config: C, pending: Mapping[str, Any]) -> C | None:

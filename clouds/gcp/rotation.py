@@ -27,7 +27,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._rotation_lock = asyncio.Lock()  # Until a new key is stored, a recovery would take it for a lost one.
-        self._unstored_keys = UnstoredKeys()
+        self._unstored_keys = UnstoredKeys(context)
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> Response:
@@ -71,15 +71,16 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
         """Recover from an interrupted rotation by deleting the key that was created but not stored."""
         async with self._rotation_lock:
             await self.check_no_rotation(req.storage)  # The new key of a pending rotation must not be deleted.
-            config = await self.config_or_default(req.storage)
-            if not config.credentials:  # There are no credentials left to delete it with.
+            config, email = await self.config_or_default(req.storage), intent.details["email"]
+            if not config.credentials:
+                await self._unstored_keys.report_unchecked(intent, email)
                 return
             google, current_key = await self.google(req.storage), parse_key(config.credentials)
-            email = intent.details["email"]
             is_current_account = current_key["client_email"] == email
             account = _account_path_for_key(current_key) if is_current_account else account_path(email)
             keys_to_keep = {current_key["private_key_id"], *intent.details.get("others", ())}
-            if lost_key := self._unstored_keys.find(intent, email, await list_keys(google, account), keys_to_keep):
+            keys = await list_keys(google, account)
+            if lost_key := await self._unstored_keys.find(intent, email, keys, keys_to_keep):
                 await delete_key(google, account, lost_key)
 
     def with_new_secret(self, config: G, pending: Mapping[str, Any]) -> G | None:

@@ -249,9 +249,10 @@ class StaticRoleRoutes(ConfigRoutes):
         async with self._locks(details["name"]):
             assumed = from_stored(AssumedRole, details["role"]) if details["role"] else None
             api = await self.system.transact(self.api)
-            known_keys = {*details["others"], *await self._keys_in_use(api)}
+            role = await self.system.transact(partial(self.static_role, name=details["name"])) or StaticRole()
+            known_keys = {*details["others"], role.previous_key, *await self._keys_in_use(api)}
             keys = await list_access_keys(api, details["username"], assumed)
-            if lost_key := self.unstored_keys.find(intent, details["username"], keys, known_keys):
+            if lost_key := await self.unstored_keys.find(intent, details["username"], keys, known_keys):
                 await delete_access_key(api, details["username"], lost_key, assumed)
 
 

@@ -172,26 +172,59 @@ async def test_a_key_that_somebody_else_creates_during_a_rejected_request_is_kep
     assert len(access_key_ids(engine)) == 2
 
 
-@pytest.mark.parametrize("path", ["static-roles/app", "config/rotate-root"])
-async def test_a_key_of_unknown_origin_is_named_and_not_deleted(engine, path):
+async def interrupt_rotation(engine, path, meanwhile):
+    """Rotate the key of the user app. AWS responds with 503 after ``meanwhile``, so it may have created a key."""
     engine.amazon.iam.users.pop("app", None)
     own = await asyncio.to_thread(engine.amazon.user, "app", {"Effect": "Allow", "Action": "*", "Resource": "*"})
     await engine.configure(access_key=own.access_key, secret_key=own.secret_key, max_retries=0)
 
-    def be_faster(action):
+    def fail(action):
         if action == "CreateAccessKey":
-            engine.amazon.iam.create_access_key("app")
+            meanwhile()
             return 503, "ServiceUnavailable"
         return None
 
-    engine.iam.refuse = be_faster
+    engine.iam.refuse = fail
     with pytest.raises(InvalidRequest, match="503"):
         await engine("update", path, {"username": "app", "rotation_period": "1h"} if "static" in path else {})
+    engine.iam.reset()
+
+
+async def abandoned_names(engine):
+    listed = (await engine.server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
+    return [entry["name"] for entry in listed]
+
+
+@pytest.mark.parametrize("path", ["static-roles/app", "config/rotate-root"])
+async def test_a_key_of_unknown_origin_is_listed_and_not_deleted(engine, path):
+    await interrupt_rotation(engine, path, lambda: engine.amazon.iam.create_access_key("app"))
+    await engine.server.call("delete", "sys/mounts/aws")
     _, unknown = access_key_ids(engine)
-    await appears(engine.server.core, "recovery", unknown)
-    engine.amazon.iam.delete_access_key(unknown, "app")
-    await engine.recovered()
-    await clears(engine.server.core, "recovery")
+    assert await abandoned_names(engine) == [f"app {unknown}"]
+
+
+@pytest.mark.parametrize("user_changes", [False, True])
+async def test_a_key_that_appears_late_stays_listed(engine, user_changes):
+    await interrupt_rotation(engine, "config/rotate-root", lambda: None)
+    await engine.recovered(seconds=0)
+    assert await abandoned_names(engine) == []
+    late = engine.amazon.iam.create_access_key("app").access_key_id
+    if user_changes:
+        await engine.configure()
+    engine.server.clock.advance(86401)
+    await engine.server.reap()
+    assert await abandoned_names(engine) == [f"app {late}"]
+
+
+async def test_the_keys_of_later_rotations_are_not_listed(engine):
+    await interrupt_rotation(engine, "static-roles/app", lambda: None)
+    await engine.recovered(seconds=0)
+    await engine.configure()
+    await engine("update", "static-roles/app", username="app", rotation_period=60)
+    for _ in range(3):
+        engine.server.clock.advance(61)
+        await engine.server.reap()
+    assert await abandoned_names(engine) == []
 
 
 async def test_a_newer_key_of_somebody_else_stops_the_rotation(engine, user):
@@ -220,5 +253,4 @@ async def test_keys_in_another_account_are_listed_when_their_role_is_deleted(
     if is_other_account:
         monkeypatch.setattr(engine.amazon.iam.users["caveau"], "account_id", "999999999999")
     await engine("delete", "static-roles/app")
-    listed = (await engine.server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
-    assert [entry["name"] for entry in listed] == [f"app {key}"] * is_other_account
+    assert await abandoned_names(engine) == [f"app {key}"] * is_other_account

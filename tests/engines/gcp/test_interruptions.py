@@ -132,9 +132,23 @@ async def test_a_root_rotation_names_a_key_of_unknown_origin(server, cloud):
     cloud.google.watch = be_faster
     with pytest.raises(InvalidRequest):
         await server.call("update", "gcp/config/rotate-root")
-    await appears(server.core, "recovery", "theirs")
-    del cloud.keys[SERVER]["theirs"]
-    await wait_for_recovery(server)
+    await appears(server.core, "abandoned_credentials", "theirs")
+    await server.call("delete", "sys/mounts/gcp")
+    assert "theirs" in cloud.keys[SERVER]
+
+
+async def test_a_root_rotation_is_reported_if_its_credentials_are_removed_before_the_cleanup(server, cloud):
+    def disconnect(step):
+        raise ConnectionError
+
+    cloud.google.watch = disconnect
+    with pytest.raises(InvalidRequest):
+        await server.call("update", "gcp/config/rotate-root")
+    await server.wait_for_intents()
+    await server.call("update", "gcp/config", {"credentials": ""})
+    server.clock.advance(181)
+    await server.reap()
+    await appears(server.core, "abandoned_credentials", "no credentials")
 
 
 async def test_disabling_the_mount_during_a_root_rotation_is_reported(server):
