@@ -74,9 +74,14 @@ class OktaLogins(Members, ConfigRoutes):
             raise PermissionDenied
         user = await req.once(lambda: self._authenticate(req, config, p))
         internal = {"username": p.username, "password": p.password}
-        if user.login.lower() != p.username.lower() and await self.get_member(req.storage, "user", user.login):
-            internal["login"] = user.login  # Typing a short name must not evade the mapping of the full one.
-        policies, groups = await self._resolve_names(req.storage, internal, user)
+        # Typing a short name must not evade the mapping of the full one. Combining two mappings would give a token
+        # more permissions than either name has.
+        is_mapped = await self.get_member(req.storage, "user", p.username)
+        if not is_mapped and await self.get_member(req.storage, "user", user.login):
+            internal["login"] = user.login
+        policies, groups = await self.resolve_policies_and_groups(
+            req.storage, _mapped_name(internal), user.groups or ()
+        )
         auth = config.settings.auth(
             req.remote_address,
             display_name=p.username,
@@ -92,23 +97,12 @@ class OktaLogins(Members, ConfigRoutes):
         config = await self._require_config(req.storage)
         p = LoginParams(username=auth.internal["username"], password=auth.internal["password"])
         user = await req.once(lambda: self._authenticate(req, config, p))
-        policies, groups = await self._resolve_names(req.storage, auth.internal, user)
+        name = _mapped_name(auth.internal)
+        policies, groups = await self.resolve_policies_and_groups(req.storage, name, user.groups or ())
         return replace(config.settings.renewed(auth, policies), group_aliases=groups)
 
     def login_account(self, internal: Mapping[str, Any]) -> tuple[str, ...]:
-        """Return the names whose mappings apply: the one that was typed, and possibly the full one."""
-        return (*super().login_account(internal), *filter(None, [internal.get("login")]))
-
-    async def _resolve_names(
-        self, storage: ReadView, internal: Mapping[str, Any], user: User
-    ) -> tuple[list[str], list[str]]:
-        """Return the policies and groups that the mappings of all names of a login give."""
-        all_policies, all_groups = set[str](), set[str]()
-        for name in self.login_account(internal):
-            policies, groups = await self.resolve_policies_and_groups(storage, name, user.groups or ())
-            all_policies.update(policies)
-            all_groups.update(groups)
-        return sorted(all_policies), sorted(all_groups)
+        return (_mapped_name(internal),)
 
     async def account_policies(
         self, storage: ReadView, account: tuple[str, ...], issued: Collection[str]
@@ -116,8 +110,7 @@ class OktaLogins(Members, ConfigRoutes):
         config = await self.config(storage)
         if config is None:
             return None
-        mapped = [policy for name in account for policy in await self.mapped_policies(storage, name, issued)]
-        return [*config.settings.token_policies, *mapped]
+        return [*config.settings.token_policies, *await self.mapped_policies(storage, account[0], issued)]
 
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
@@ -204,6 +197,11 @@ class OktaLogins(Members, ConfigRoutes):
         if current.result == "TIMEOUT":
             raise InvalidCredentials("failed to complete multi-factor authentication", known=True)
         return current
+
+
+def _mapped_name(internal: Mapping[str, Any]) -> str:
+    """Return the name whose ``users/`` mapping applies to a login."""
+    return str(internal.get("login") or internal.get("username", ""))
 
 
 def _check_status(config: Config, transaction: Transaction) -> list[str]:

@@ -329,15 +329,15 @@ async def test_the_configuration(server, okta):
     assert (data["org_name"], data["base_url"], data["ttl"]) == ("acme", "oktapreview.com", 3600)
 
 
-async def test_a_short_name_gets_the_mappings_of_both_names(server):
-    await server.call("update", MOUNT + "users/ann", {"policies": "short"})
-    earlier = (await login(server, "ann")).auth
+async def test_a_short_name_gets_the_mapping_of_the_full_name_unless_it_has_its_own(server):
+    tokens = [(await login(server, "ann")).auth]
     await server.call("update", MOUNT + f"users/{NAME}", {"policies": "full"})
-    auth = (await login(server, "ann")).auth
-    assert auth["policies"] == ("default", "full", "short")
-    for token in (earlier, auth):
+    tokens.append((await login(server, "ann")).auth)
+    for token in tokens:
         await server.call("update", "auth/token/renew-self", token=token["client_token"])
-    assert (await login(server)).auth["policies"] == ("default", "full")
+    await server.call("update", MOUNT + "users/ann", {"policies": "short"})
+    tokens.append((await login(server, "ann")).auth)
+    assert [token["policies"] for token in tokens] == [("default",), ("default", "full"), ("default", "short")]
 
 
 async def test_a_short_name_does_not_evade_the_lockout(server):

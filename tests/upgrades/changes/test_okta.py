@@ -23,10 +23,8 @@ def api(release, okta, tmp_path, monkeypatch):  # noqa: F811
 
 @compared_with(V0_9)
 def test_a_short_name_evades_neither_the_mapping_nor_the_lockout(release, api):
-    api.write("auth/okta/users/ann", {"policies": "short"})
     api.write(f"auth/okta/users/{NAME}", {"policies": "restricted"})
     auth = api.write("auth/okta/login/ann", {"password": "correct-horse"}, "").auth
-    assert "short" in auth["policies"]  # harmless: the short name has its own mapping, and can renew
     api.write("auth/token/renew-self", {}, auth["client_token"])
     with release.fixed():
         assert "restricted" in auth["policies"]
@@ -36,3 +34,10 @@ def test_a_short_name_evades_neither_the_mapping_nor_the_lockout(release, api):
     reply = api.call("POST", "auth/okta/login/ann", {"password": "correct-horse"}, "")
     with release.fixed():
         assert reply.status == 403
+
+
+@compared_with(V0_9)
+def test_no_token_combines_the_mappings_of_both_names(api):
+    api.write("auth/okta/users/ann", {"policies": "short"})
+    api.write(f"auth/okta/users/{NAME}", {"policies": "admin"})
+    assert api.write("auth/okta/login/ann", {"password": "correct-horse"}, "").auth["policies"] == ["default", "short"]
