@@ -20,6 +20,7 @@ _MAX_THREADS = 8
 _MAX_RETRIES = 5
 _MAX_RATE_LIMIT_RETRIES = 30  # Concurrent requests compete for a tight limit, so one can lose many times.
 _MAX_RETRY_AFTER_SECONDS = 60.0  # a request is retried after this time, even if the server asks for more
+_MAX_TOTAL_DELAY_SECONDS = _MAX_RETRIES * _MAX_RETRY_AFTER_SECONDS
 _TRANSIENT_STATUSES = (412, 502, 503, 504)
 """Statuses of a cluster that briefly has no leader. Vault's 500 is often permanent."""
 
@@ -93,15 +94,16 @@ class HttpApi(Api):
 
         Only a rate limit is retried before a first request has succeeded, so that a wrong address fails immediately.
         """
-        failures = 0
+        failures, total_delay = 0, 0.0
         while True:
             try:
                 result = await self._call_once(request)
             except ApiError as error:
                 failures += 1
-                if failures > self._retries_for(error):
-                    raise
                 delay = retry_delay(min(failures, _MAX_RETRIES), error.retry_after, _MAX_RETRY_AFTER_SECONDS)
+                total_delay += delay
+                if failures > self._retries_for(error) or total_delay > _MAX_TOTAL_DELAY_SECONDS:
+                    raise
             else:
                 self._has_succeeded = True
                 return result

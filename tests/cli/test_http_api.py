@@ -28,3 +28,18 @@ def test_a_request_outlasts_a_tight_rate_limit(monkeypatch):
 def test_the_retries_end(failures, monkeypatch):
     with pytest.raises(ApiError):
         list_after(failures, monkeypatch)
+
+
+@pytest.mark.parametrize("retry_after", ["", "60", "3600"])
+def test_a_permanent_rate_limit_is_retried_for_at_most_five_minutes(retry_after, monkeypatch):
+    delays = []
+
+    async def sleep(seconds):
+        delays.append(seconds)
+
+    monkeypatch.setattr(asyncio, "sleep", sleep)
+    responses = [StubResponse(429, {"errors": ["no"]}, headers={"Retry-After": retry_after})] * 40
+    with serving(*responses) as stub, closing(HttpApi(Client(Settings(parse_address(stub.address))))) as api:
+        with pytest.raises(ApiError):
+            asyncio.run(api.list("secret/empty"))
+        assert 120 < sum(delays) <= 300
