@@ -7,7 +7,7 @@ from typing import Any
 
 from ..framework.formats.hcl import Block, HclError, parse
 from ..server.config import ConfigError, ListenerConfig, ServerConfig, TelemetryConfig, ignored_directives
-from ..server.config.blocks import BlockReader, listener_type, with_location, with_lower_names
+from ..server.config.blocks import BlockReader, with_location, with_lower_names
 from ..server.config.ignored_directives import IgnoredDirectives
 from ..server.config.load import decode_each, listener_problems, with_listener_defaults
 from .config import (
@@ -169,7 +169,7 @@ class _Reader(BlockReader):
         """Parse a ``tcp`` or ``unix`` listener block, including its ``agent_api`` or ``proxy_api`` block. Invalid
         settings, and ACME, which only servers support, are recorded as problems.
         """
-        type_ = listener_type(type_, block)
+        type_ = self.listener_type(type_, block)
         if type_ not in ("tcp", "unix"):
             self.add_problem(line, f'listener "{type_[:32]}": must be "tcp" or "unix"')
         where, api_block_names = f'listener "{type_}"', ("agent_api", "proxy_api")

@@ -36,14 +36,6 @@ def with_location(source: str, line: int, message: str) -> str:
     return f"{source}:{line}: {message}"
 
 
-def listener_type(label: str, block: Block) -> str:
-    """Return the type of a listener. As in Vault, the label can be any name if the block has a ``type``."""
-    if label.lower() in ("tcp", "unix"):
-        return label
-    types = [item.value for item in with_lower_names(block).items if item.key == "type"]
-    return types[-1] if types and isinstance(types[-1], str) else label
-
-
 def with_lower_names(block: Block) -> Block:
     return replace(block, items=tuple(replace(item, key=item.key.lower()) for item in block.items))
 
@@ -64,6 +56,18 @@ class BlockReader:
 
     def add_problem(self, line: int, message: str) -> None:
         self.problems.append(with_location(self.source, line, message))
+
+    def listener_type(self, label: str, block: Block) -> str:
+        """Return the type of a listener. As in Vault, the label can be any name if the block has a ``type``."""
+        fields = [item for item in with_lower_names(block).items if item.key == "type"]
+        type_ = label
+        if label.lower() not in ("tcp", "unix") and fields and isinstance(fields[-1].value, str):
+            type_ = fields[-1].value
+        for item in fields:
+            if str(item.value).lower() != type_.lower():
+                text = f'type is ignored, because this is a listener "{type_[:32]}"'
+                self.notices.append(("warn", with_location(self.source, item.line, text)))
+        return type_
 
     def read_fields(
         self,

@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 
 from ...framework.formats.hcl import Block, HclError, parse
 from . import ignored_directives
-from .blocks import BlockReader, ConfigError, listener_type, with_location, with_lower_names
+from .blocks import BlockReader, ConfigError, with_location, with_lower_names
 from .directives import directives
 from .init_requests import InitRequest, parse_init_requests
 from .listener import ListenerConfig
@@ -132,7 +132,7 @@ class _Decoder(BlockReader):
         """Convert a ``listener`` block to its configuration. Records a problem for an unknown type, and drops custom
         response headers that are reserved.
         """
-        type_ = listener_type(type_, block).lower()
+        type_ = self.listener_type(type_, block).lower()
         if type_ not in ("tcp", "unix"):
             self.add_problem(line, f'listener "{type_}": must be "tcp" or "unix"')
         table = directives(ListenerConfig)

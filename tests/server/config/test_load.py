@@ -385,3 +385,12 @@ def test_a_listener_with_any_label_takes_its_type_from_a_field(write):
     assert [listener.type for listener in config.listeners] == ["tcp", "unix"]
     assert not config.notices
     assert 'must be "tcp" or "unix"' in problems(write('listener "default" { type = "udp" }'))
+
+
+@pytest.mark.parametrize(("type_", "warns"), [('"unix"', True), ("1", True), ('"TCP"', False)])
+def test_a_type_that_contradicts_the_label_of_a_listener_gets_a_warning(write, type_, warns):
+    config = check(
+        load([write(f'storage "inmem" {{}}\nlistener "tcp" {{\ntype = {type_}\ntls_disable = true\n}}')], {})
+    )
+    assert config.listeners[0].type == "tcp"
+    assert [level for level, text in config.notices if ":3: type is ignored" in text] == ["warn"] * warns
