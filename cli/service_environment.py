@@ -13,7 +13,7 @@ import subprocess
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from . import terminal
@@ -38,17 +38,17 @@ _SYSTEMD_VARIABLES = {"INVOCATION_ID", "JOURNAL_STREAM", "MEMORY_PRESSURE_WATCH"
 def service_variables(config_paths: Iterable[str | Path], *, user: str = "root") -> Iterator[dict[str, str]]:
     """Yield the service's variables, except those that this process has. ``user`` can read the credentials meanwhile.
 
-    There are none unless the caller is root and ``config_paths`` has the service's configuration. Raises OSError.
+    There are none unless the caller is root and ``config_paths`` has the service's configuration. If they cannot be
+    loaded, the command continues after a warning, because its seal may not need them.
     """
-    directives = _directives() if _is_for_service(config_paths) else []
-    if not directives:
-        yield {}
-        return
-    with tempfile.TemporaryDirectory(prefix="caveau-", dir="/run") as name:
-        directory = Path(name)
-        variables = _ask_systemd(directives, directory)
-        for path in (*directory.rglob("*"), directory):
-            shutil.chown(path, user)
+    with ExitStack() as stack:
+        variables = {}
+        try:
+            if _is_for_service(config_paths) and (directives := _directives()):
+                directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="caveau-", dir="/run")))
+                variables = _ask_systemd(directives, directory, user)
+        except OSError as error:  # In a unit with ProtectSystem=strict, even root cannot write to /run.
+            terminal.warn(f"The service's variables and credentials cannot be loaded: {error}")
         yield {name: value for name, value in variables.items() if name not in os.environ}
 
 
@@ -78,7 +78,8 @@ def _directives() -> list[str]:
     return [line for line in "\n".join(lines).replace("\\\n", " ").splitlines() if _DIRECTIVE.match(line)]
 
 
-def _ask_systemd(directives: list[str], directory: Path) -> dict[str, str]:
+def _ask_systemd(directives: list[str], directory: Path, user: str) -> dict[str, str]:
+    """Return the variables, and save the credentials in ``directory`` for ``user``. Raises OSError."""
     unit = _RUNTIME_UNITS / f"{directory.name}.service"
     try:
         unit.touch(0o600, exist_ok=False)
@@ -87,11 +88,12 @@ def _ask_systemd(directives: list[str], directory: Path) -> dict[str, str]:
     finally:
         _systemctl("reset-failed", unit.name)
         unit.unlink(missing_ok=True)
-    if has_failed:  # The command continues, because another seal may work.
-        terminal.warn(f"systemd cannot load the service's variables and credentials. See: journalctl -u {unit.name}")
-        return {}
+    if has_failed:
+        raise OSError(f"see journalctl -u {unit.name}")
     pairs = (os.fsdecode(pair).partition("=") for pair in (directory / "environment").read_bytes().split(b"\0"))
     variables = {name: value for name, _, value in pairs if name and name not in _SYSTEMD_VARIABLES}
+    for path in (*directory.rglob("*"), directory):
+        shutil.chown(path, user)
     if original := variables.get("CREDENTIALS_DIRECTORY"):  # which other variables can name with %d
         return {name: value.replace(original, str(directory / "credentials")) for name, value in variables.items()}
     return variables
