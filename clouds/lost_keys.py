@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 
-from ..framework.engine import Context
+from ..framework.engine import Engine
 from ..framework.messages import Intent
 
 _CREATION_WINDOW_SECONDS = 600  # A key is created within this time of its request, allowing for clock skew.
@@ -25,8 +25,8 @@ class UnstoredKeys(dict[str, str]):
     They are kept in memory, because a failure of the store is the usual reason to need them.
     """
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, engine: Engine) -> None:
+        self._engine = engine
 
     async def find(self, intent: Intent, owner: str, keys: Mapping[str, float], known: Collection[str]) -> str | None:
         """Return the ID of the key that ``intent`` has certainly created. Otherwise, list those that it may have.
@@ -47,6 +47,6 @@ class UnstoredKeys(dict[str, str]):
 
     async def _report(self, owner: str, key: str, clause: str) -> None:
         reason = f"an interrupted rotation may have created a key, {clause}"
-        await self._context.system.report_unconfirmed(
-            self._context.mount_point, {"username": owner, "key_id": key}, reason
+        await self._engine.system.report_unconfirmed(
+            self._engine.context.mount_point, {"username": owner, "key_id": key}, reason
         )

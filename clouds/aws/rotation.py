@@ -31,7 +31,7 @@ class AwsRoot(RotatedSecret[C]):
         self._http = HttpClient()
         self._api: AwsApi[C] | None = None
         self._rotation_lock = asyncio.Lock()
-        self.unstored_keys = UnstoredKeys(context)
+        self.unstored_keys = UnstoredKeys(self)
 
     async def cleanup(self) -> None:
         await self._http.close()

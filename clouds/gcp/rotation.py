@@ -27,7 +27,7 @@ class GoogleRotation(EventuallyConsistent, GoogleMount[G], RotatedSecret[G]):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._rotation_lock = asyncio.Lock()  # Until a new key is stored, a recovery would take it for a lost one.
-        self._unstored_keys = UnstoredKeys(context)
+        self._unstored_keys = UnstoredKeys(self)
 
     @update("config/rotate-root", external=True)
     async def rotate(self, req: Request, p: NoParams) -> Response:
