@@ -42,9 +42,9 @@ def inspect(path: Path) -> Position:
 def force(path: Path, servers: Sequence[Server]) -> Position:
     """Replace the configuration with ``servers``, and apply the whole log, committed or not.
 
-    This is safe only on the most up-to-date surviving node. A node that leaves others behind also gives up its disk ID,
-    so that it is no member for any lost node. The configuration cannot list all of those, because some may have joined
-    while this node was off.
+    This is safe only on the most up-to-date surviving node. If the survivors lack a quorum, the node also gives up
+    its disk ID, so that it is no member for any lost node. The configuration cannot list all of those, because some may
+    have joined while this node was off.
     """
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs at least one voter")
@@ -57,9 +57,10 @@ def force(path: Path, servers: Sequence[Server]) -> Position:
         unapplied = [entry for entry in log.entries if entry.index > state_machine.index]
         state_machine.apply(to_updates(unapplied))
         own_disk_id = ""
-        # If all of its members stay, this node is joining them: they may be running, or have been recovered before it,
-        # and would take it for a replaced disk under a new ID.
-        if len(servers) == 1 or {old.id for old in log.configuration.servers} - {server.id for server in servers}:
+        # If a majority of the voters stays, the others can neither elect a leader nor add a node without them. They may
+        # also be running, or have been recovered before this node, and would reject it under a new ID.
+        voters = {voter.id for voter in log.configuration.voters}
+        if len(servers) == 1 or 0 < len(voters) <= 2 * len(voters - {server.id for server in servers}):
             own_disk_id = read_disk_id(path)
             _delete_identity(path)  # first, because an interrupted recovery takes the old ID from the old configuration
         dropped = dropped_disks(log.previous_configuration, log.configuration, servers, own_disk_id)
@@ -86,7 +87,7 @@ def dropped_disks(
 ) -> tuple[DiskIdentity, ...]:
     """Return the disks that are given up, including this node's own under its old ID.
 
-    The lost nodes may not have the latest configuration yet. Each other survivor replaces its own disk ID.
+    The lost nodes may not have the latest configuration yet. Each other survivor decides about its own disk ID.
     """
     kept = {server.id for server in servers}
     lost = {

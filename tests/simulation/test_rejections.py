@@ -241,7 +241,7 @@ async def test_a_regrown_cluster_restarts_while_the_lost_nodes_run(tmp_path):
         await eventually(lambda: b.raft_status.removed, 60)  # It still believes a member.
 
 
-@pytest.mark.parametrize("survivors", ["ab", "abcd"])
+@pytest.mark.parametrize("survivors", ["ab", "cba", "abcd"])
 async def test_survivors_can_apply_the_new_members_one_restart_at_a_time(tmp_path, survivors):
     async with three_servers(tmp_path) as servers:
         a = servers.nodes["a"]
