@@ -19,6 +19,7 @@ from ..framework.clients.http_client import HttpClient, TransportError
 from ..framework.clients.retries import Retries
 from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
 from ..framework.listing import list_response
+from ..framework.messages import Advice
 from ..framework.params import PageParams
 from ..framework.records import record_class
 from ..framework.token_params import TokenParams
@@ -147,7 +148,7 @@ class Github(ReadableConfig[Config]):
     async def write_map(self, req: Request, p: MapParams) -> Response | None:
         """Set the policies of a team or user. The team "default" applies to every member."""
         req.storage.put(p.storage_key, encode_policies(p.value if "value" in p.given else None))
-        return Response(warnings=[DEFAULT_USER_WARNING]) if p.storage_key == "users/default" else None
+        return Response(warnings=[Advice(DEFAULT_USER_WARNING)]) if p.storage_key == "users/default" else None
 
     @delete("map/{kind}/{key}", loses="nothing")
     async def delete_map(self, req: Request, p: MapName) -> None:

@@ -14,6 +14,7 @@ from ...framework import Field, Intent, Params, Request, Response, delete, list_
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
+from ...framework.messages import Advice
 from ...framework.params import PageParams
 from ...framework.storage import ReadView, View
 from ...framework.wire import LINE, LOWER_NAME
@@ -99,7 +100,7 @@ class StaticRoleRoutes(CredentialRoutes):
         old = await self.current_static_role(p.name)
         config = await self.system.transact(self.config) or Config()
         role = (old or StaticRole(seamless_rotation=config.seamless_rotation)).changed(p)
-        warnings = []
+        warnings: list[str] = []
         if old is None or role.application_object_id != old.application_object_id:
             client_id = await self.look_up_client_id(role.application_object_id)
             role = replace(role, client_id=client_id, secrets=(), retired=(*role.retired, *role.secrets))
@@ -107,7 +108,7 @@ class StaticRoleRoutes(CredentialRoutes):
         elif role.seamless_rotation and (role.period, role.grace) != (old.period, old.grace):
             role = role.reschedule(self.clock.time())
         elif role.secrets and role.period < old.period:
-            warnings.append(_MANUAL_ROTATION_WARNING.format(name=p.name))
+            warnings.append(Advice(_MANUAL_ROTATION_WARNING.format(name=p.name)))
         if imports and p.secret_id:
             imported = await self._find_existing_secret(role.application_object_id, p.secret_id, p.client_secret)
             others = tuple(secret for secret in role.secrets if secret["key_id"] != p.secret_id)

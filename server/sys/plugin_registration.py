@@ -8,6 +8,7 @@ from typing import Annotated
 
 from ...framework import Field, Params
 from ...framework.errors import CaveauError, InvalidRequest
+from ...framework.messages import Advice
 from ...framework.wire import STRINGS
 from ...plugins import Kind
 from ..mounts import catalog
@@ -103,7 +104,7 @@ async def detect_type_and_version(
         type_mismatch = kind is not None and info.kind not in (kind, None)
         warnings = [f"the plugin is of type {info.kind}, not {kind}"] if type_mismatch else []
         is_kv = (kind or info.kind, name) == ("secret", "kv")
-        warnings += [_KV_WARNING] * is_kv
+        warnings += [Advice(_KV_WARNING)] * is_kv
         return kind or info.kind or candidate, version or reported, warnings
     if kind is None:
         raise InvalidRequest(f"failed to detect the plugin type: register it at TYPE/{name[:64]} ({last_error})")

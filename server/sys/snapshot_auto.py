@@ -135,9 +135,9 @@ class SnapshotAutoRoutes(RouteGroup):
         others = [
             other.name for other in schedules.all.values() if other.name != p.name and other.conflicts_with(schedule)
         ]
-        warnings = []
+        warnings: list[str] = []
         if loss := schedule.describe_loss():
-            warnings.append(f"{loss}.")
+            warnings.append(Advice(f"{loss}."))
         if others:
             warnings.append(
                 f"The schedule {others[0]} has the same destination and file_prefix, so their snapshots "

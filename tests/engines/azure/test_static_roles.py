@@ -187,5 +187,7 @@ async def test_a_shorter_period_applies_to_the_current_and_the_next_secret(mount
 
 async def test_a_shorter_period_warns_without_seamless_rotation(mount, shop):
     await mount("update", "static-roles/shop", application_object_id=shop["id"], seamless_rotation=False)
-    response = await mount.server.call("update", "azure/static-roles/shop", {"rotation_period": "24h"})
+    path, advice = "azure/static-roles/shop", {"X-Caveau-Advice": "true"}
+    assert not (await mount.server.call("update", path, {"rotation_period": "48h"})).warnings  # so the status stays 204
+    response = await mount.server.call("update", path, {"rotation_period": "24h"}, headers=advice)
     assert "rotate-role/shop" in response.warnings[0]

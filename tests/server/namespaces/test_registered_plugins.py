@@ -350,7 +350,6 @@ async def test_a_deregistered_database_override_does_not_become_the_built_in_plu
 
 
 async def test_registering_a_plugin_as_kv_warns_that_it_is_not_used(server, program):
-    response = await server.call(
-        "update", "sys/plugins/catalog/secret/kv", {"command": "rooms", "sha256": program.sha256}
-    )
+    registration, advice = {"command": "rooms", "sha256": program.sha256}, {"X-Caveau-Advice": "true"}
+    response = await server.call("update", "sys/plugins/catalog/secret/kv", registration, headers=advice)
     assert "always use the built-in engine" in response.warnings[0]

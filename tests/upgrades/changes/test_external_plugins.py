@@ -86,3 +86,8 @@ def test_a_deregistered_override_does_not_become_the_built_in_plugin(release, ap
     reply = api.call("POST", f"db/reload/{name}")
     with release.fixed():
         assert not reply.ok
+
+
+@compared_with(V0_9)
+def test_registering_a_plugin_as_kv_returns_no_content(api):
+    assert api.write("sys/plugins/catalog/secret/kv", {"command": "rooms", "sha256": rooms().sha256}).status == 204
