@@ -13,6 +13,7 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest
@@ -112,7 +113,7 @@ class IssuanceBase(RevocationStore):
             if role.allowed_uri_sans_template
             else None
         )
-        sans = names if exclude_common_name else names.with_common_name()
+        sans = names if exclude_common_name else names.with_common_name(is_for_servers=_is_for_servers(role))
         if role.enforce_hostnames:
             sans = sans.without_invalid_hosts()
         name_policy.check(
@@ -252,6 +253,13 @@ def _check_role_allows_key(key: PublicKey, role: RoleFields) -> None:
         raise InvalidRequest(f"role requires keys of type {role.key_type}, and the CSR has one of type {type_}")
     if type_ not in KEY_TYPES_WITHOUT_BITS and bits < role.key_bits:
         raise InvalidRequest(f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {bits} bits")
+
+
+def _is_for_servers(role: RoleFields) -> bool:
+    """Return whether a TLS client could accept the role's certificates from a server."""
+    names = (*(usage for flag, usage in FLAGS.items() if getattr(role, flag)), *role.ext_key_usage)
+    usages = set(x509_extensions.extended_key_usage_oids(names, tuple(role.ext_key_usage_oids)))
+    return usages != {ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
 def _role_extensions(role: RoleFields, *, flags: bool = True) -> Extensions:

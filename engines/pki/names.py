@@ -63,7 +63,7 @@ class Names:
     warnings: tuple[str, ...] = field(default=(), compare=False)
     omitted: tuple[Address, ...] = ()
 
-    def with_common_name(self) -> Names:
+    def with_common_name(self, *, is_for_servers: bool = True) -> Names:
         """Add the common name to the alternative names too, if it is a host name, an e-mail or an IP address.
 
         Raises PermissionDenied if clients would accept the certificate for an omitted address.
@@ -75,7 +75,7 @@ class Names:
         elif (address := ip_address(name)) is not None:
             if address not in self.omitted:
                 addresses = unique((address, *addresses))
-            elif not any(map(_HOST.fullmatch, hosts)):  # A role may drop the other DNS names.
+            elif is_for_servers and not any(map(_HOST.fullmatch, hosts)):  # A role may drop the other DNS names.
                 # Without a DNS SAN, curl trusts the common name. As in Vault, the address therefore becomes one.
                 if address.version == 6:
                     raise PermissionDenied(

@@ -49,6 +49,18 @@ def test_a_certificate_with_a_host_name_is_unchanged(issue):
         assert sans(issue(role="web", common_name=address, alt_names="web")) == [x509.DNSName("web")]
 
 
+def test_a_client_certificate_is_unchanged(api, issue, release):
+    role = {"cn_validations": "disabled", "server_flag": False, "key_type": "ec", "ttl": "1h"}
+    api.write("pki/roles/device", role)
+    for address in ("192.0.2.1", "2001:db8::1"):
+        assert sans(issue(role="device", common_name=address)) == []
+    for also_for_servers in ({"ext_key_usage": "ServerAuth"}, {"ext_key_usage": "Any"}, {"client_flag": False}):
+        api.write("pki/roles/device", role | also_for_servers)
+        status = issue(role="device", common_name="2001:db8::1").status
+        with release.fixed():
+            assert status == 403
+
+
 def test_other_requests_with_addresses_still_work(issue):
     assert sans(issue(common_name="web", alt_names="192.0.2.1,2001:db8::1")) == [x509.DNSName("web")]
     allowed = issue(("common_name", "ip_sans"), common_name="2001:db8::1")
