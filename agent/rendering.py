@@ -175,7 +175,6 @@ class Renderer:
     """Keeps templates rendered.
 
     ``on_settled`` is called when all templates are rendered, and ``on_denied`` when the server denies a request.
-    Commands get ``address`` in their environment.
     """
 
     def __init__(
@@ -188,7 +187,6 @@ class Renderer:
         on_denied: Callable[[], None],
         saved: Persistence,
         clock: Callable[[], float] | None = None,
-        address: str = "",
     ) -> None:
         self._config, self._clock = config, clock or SuspendAwareClock()
         files = [target.destination for target in targets if isinstance(target, FileTarget)]
@@ -198,7 +196,7 @@ class Renderer:
         # A call of pkiCert finds its certificate through the file of the first template that makes it. A template
         # with only the CA must therefore come later, or it would request a new certificate at every start.
         self._render_order = sorted(self._renderings, key=lambda rendering: not rendering.has_certificate())
-        self._retry_policy, self._address = retry_policy, address
+        self._retry_policy = retry_policy
         self._files_due = 0.0
         self._failures: dict[Key, _Failures] = {}  # for secrets that have already been rendered
         self._on_settled, self._on_denied = on_settled, on_denied
@@ -305,7 +303,7 @@ class Renderer:
                 commands.setdefault(command, rendering.target.destination)
         if not commands:
             return
-        runner = Thread(target=run_commands, args=(commands, self._address), name="commands", daemon=True)
+        runner = Thread(target=run_commands, args=(commands,), name="commands", daemon=True)
         runner.start()
         try:
             while True:

@@ -134,7 +134,6 @@ class Agent:
                     self.on_rendered,
                     login.request_token_check,
                     saved,
-                    address=config.vault.address,
                 )
         if config.listeners:
             from .proxy import Proxy  # loads most of the server's HTTP code

@@ -9,7 +9,6 @@ import subprocess
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ..cli import environment
 from ..server.telemetry.logs.logs import values
 from .errors import format_error
 
@@ -23,22 +22,21 @@ class Command(NamedTuple):
     timeout: float
 
 
-def run_commands(commands: Mapping[Command, str], address: str) -> None:
+def run_commands(commands: Mapping[Command, str]) -> None:
     """Run one command after the other. Each maps to its rendered file, for the log.
 
-    They get ``address`` as ``VAULT_ADDR``, unless the agent's own environment has an address.
+    Unlike Vault Agent, this adds no ``VAULT_ADDR``, which would override a command's own default or ``.env`` file.
     """
-    variables = {**os.environ, "VAULT_ADDR": address} if address and not environment.lookup("ADDR") else None
     for command, path in commands.items():
-        _run_command(command, path, variables)
+        _run_command(command, path)
 
 
-def _run_command(command: Command, path: str, variables: Mapping[str, str] | None) -> None:
+def _run_command(command: Command, path: str) -> None:
     """Run the command for the rendered file ``path``, and kill it on timeout. Failures are only logged."""
     log_fields = values(path=path)
     try:
         # A separate process group lets us kill its child processes too.
-        process = subprocess.Popen(command.argv, stdin=subprocess.DEVNULL, env=variables, process_group=0)  # noqa: S603
+        process = subprocess.Popen(command.argv, stdin=subprocess.DEVNULL, process_group=0)  # noqa: S603
     except OSError as error:
         _log.error("the command failed: %s", format_error(error), extra=log_fields)
         return

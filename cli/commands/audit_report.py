@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from .. import durations, terminal
+from .. import durations, environment, terminal
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -40,9 +40,11 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     from ...server.audit.anomalies.blind_spots import BlindSpots
 
     secret = secret.lstrip("/").removeprefix("v1/")
-    namespace = run.flags.get_string("namespace").strip("/") + "/"
-    if namespace not in ("/", "root/") and not secret.startswith(namespace):
-        secret = namespace + secret
+    # Scripts pass full paths whatever their environment says, so only the flag makes a path relative.
+    namespace = run.flags.get_string("namespace")
+    meant = _in_namespace(secret, namespace or environment.lookup("NAMESPACE"))
+    if namespace:
+        secret = meant
     readers, blind_spots = Readers(secret), BlindSpots(secret)
     log_start = inf
     for access in log:
@@ -64,6 +66,9 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     if readers.is_truncated:
         terminal.warn(f"Only the {MAX_READERS:,} most recent readers are listed, and their counts may be too low.")
     notes = [_printable(note) for note in blind_spots.notes()]
+    if meant != secret:
+        variable = environment.variable_name("NAMESPACE")
+        notes.append(_printable(f"This report ignores {variable}. For the secret in that namespace, use -path={meant}"))
     if not run.is_table:
         omissions = {"skipped_lines": log.damaged, "truncated": readers.is_truncated, "notes": notes}
         return run.print_data({"path": secret, "entries": log.entries, "readers": records, **omissions})
@@ -76,6 +81,11 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
         for record, reader in zip(records, readers.newest_first(), strict=True)
     ]
     return _print_table(run, rows, ("Last Read", "Identity", "Address", "Reads"))
+
+
+def _in_namespace(path: str, namespace: str) -> str:
+    prefix = namespace.strip("/") + "/"
+    return path if prefix in ("/", "root/") or path.startswith(prefix) else prefix + path
 
 
 def _identity(record: dict[str, Any], reader: Reader) -> str:
@@ -162,7 +172,7 @@ REPORT = Command(
             72 * durations.HOUR,
         ),
         Flag("path", "string", "List who has read the secret at this path. For a folder, add a trailing slash."),
-        Flag("namespace", "string", "Namespace of -path, unless the path starts with it.", env="NAMESPACE"),
+        Flag("namespace", "string", "Namespace of -path, unless the path starts with it."),
     ),
     http=False,
     formats=True,

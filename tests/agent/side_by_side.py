@@ -88,7 +88,7 @@ class Run:
 
     def _write_config(self):
         # The command blocks while the file "hold" exists.
-        command = "echo $VAULT_ADDR >address; echo {} >>commands; while test -e hold; do sleep 0.1; done"
+        command = "echo {} >>commands; while test -e hold; do sleep 0.1; done"
         templates = [
             {"destination": file, "contents": contents, "exec": {"command": [command.format(name)], "timeout": "5m"}}
             for name, files in self.applications.items()

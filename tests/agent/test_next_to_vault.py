@@ -176,14 +176,11 @@ def test_certificates_and_passwords(agents, caveau):
 
 
 def test_a_ca_that_no_file_has_as_plain_pem_and_the_commands_of_templates(agents):
-    runs = _, ours = agents({"encoded": APPLICATIONS["encoded"]})
+    runs = agents({"encoded": APPLICATIONS["encoded"]})
     step(runs, "start", Run.start)
     step(runs, "restart", restart)
-    seen = [
-        (run.outcomes["restart", "encoded"].works, run.read("address").strip(), "[ERROR]" in run.read("log"))
-        for run in runs
-    ]
-    assert seen == [(True, ours.server.address, False)] * 2
+    seen = [(run.outcomes["restart", "encoded"].works, "[ERROR]" in run.read("log")) for run in runs]
+    assert seen == [(True, False)] * 2
 
 
 def test_a_bundle_keeps_its_ca_next_to_a_file_with_the_new_one(agents):

@@ -490,14 +490,6 @@ def test_an_empty_command_is_not_run(caveau, home, caplog, command):
     assert "the command failed" not in caplog.text
 
 
-@pytest.mark.parametrize("inherited", ["", "http://127.0.0.1:1"])
-def test_a_command_gets_the_address_unless_the_agent_has_inherited_one(caveau, home, monkeypatch, inherited):
-    monkeypatch.setenv("VAULT_ADDR", inherited)
-    template = 'contents = "a"\ndestination = "$HOME/a"\ncommand = "echo $VAULT_ADDR >$HOME/address"'
-    with home.agent(make_config(caveau, home, template)):
-        assert until(lambda: home.read("address")).strip() == (inherited or caveau.address)
-
-
 def test_a_deleted_file_comes_back_unless_its_own_command_has_moved_it(caveau, home):
     text = make_config(
         caveau,

@@ -134,11 +134,21 @@ def test_a_check_out_is_a_read_of_its_library(caveau):
     assert not readers(caveau, log.replace(b"check-out", b"check-in"), "ldap/")
 
 
-def test_the_path_is_relative_to_the_namespace(caveau, monkeypatch):
+def test_only_the_flag_makes_the_path_relative_to_a_namespace(caveau, monkeypatch, tmp_path):
     log = line(namespace={"id": "a", "path": "team/"}) + line(name="userpass-bob")
+    (tmp_path / "log").write_bytes(log)
     monkeypatch.setenv("VAULT_NAMESPACE", "team")
-    for path in ("secret/x", "team/secret/x"):
-        assert [each["identity"] for each in readers(caveau, log, path)] == ["userpass-alice"]
+
+    def report(*flags):
+        result = json.loads(caveau("audit", "report", "-format=json", *flags, str(tmp_path / "log")).out)
+        return [each["identity"] for each in result["readers"]], " ".join(result["notes"])
+
+    for flags in (["-namespace=team"], []):
+        assert report(*flags, "-path=team/secret/x") == (["userpass-alice"], "")
+    assert report("-namespace=team", "-path=secret/x") == (["userpass-alice"], "")
+    identities, notes = report("-path=secret/x")
+    assert identities == ["userpass-bob"]
+    assert "-path=team/secret/x" in notes
 
 
 def test_moves_and_times_without_auditing_are_named(caveau, tmp_path):
