@@ -158,6 +158,7 @@ def version_history(run: Invocation) -> int:
             for installed in caveau_versions
             for build, installed_at in installed.items()
         ]
+        builds.sort(key=lambda row: row[1])  # The client has sorted the keys as text, which puts 0.10.0 before 0.9.0.
         text += "\n\n" + values.format_table(("Caveau Version", "Installation Time"), builds)
     return run.echo(text)
 
