@@ -197,5 +197,5 @@ async def test_teams_on_the_last_page_count(server, github, monkeypatch, page_si
 async def test_the_user_default_is_not_everyone(server):
     advice = {"X-Caveau-Advice": "true"}
     response = await server.call("update", MOUNT + "map/users/Default", {"value": "all"}, headers=advice)
-    assert "map/teams/default" in response.warnings[0]
+    assert any("map/teams/default" in warning for warning in response.warnings)
     assert "all" not in (await login(server))["token_policies"]
