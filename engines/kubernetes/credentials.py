@@ -79,7 +79,7 @@ class CredentialRoutes(ConfigRoutes, KubernetesRoles):
             data={
                 "service_account_name": account, "service_account_namespace": namespace, "service_account_token": token,
             },
-            lease=with_server(lease, server.cluster.url),
+            lease=with_server(lease, server.cluster.url) if created else lease,  # Otherwise nothing can be left behind.
             warnings=warnings,
         )  # fmt: skip
 
