@@ -295,6 +295,8 @@ def test_every_command_works_in_a_namespace_or_says_that_it_cannot(team, caveau,
     assert caveau("operator", "raft", "snapshot", "save", "snapshot").code == 0
     team.run("operator raft snapshot recover -keys-file=keys -field=USER snapshot shop/db => ^ann")
     copy_from_another_server(team, tmp_path)
+    assert caveau("audit", "enable", "file", f"file_path={tmp_path}/audit.log").code == 0
+    team.run("kv get shop/db => ann\naudit report -path=shop/db audit.log => root +127.0.0.1 +1")
     for line in SERVER_WIDE.strip().splitlines():
         result = caveau(*team.arguments(line))
         assert (result.code > 0, "operation unavailable in namespaces" in result.err) == (True, True), (line, result)

@@ -41,7 +41,11 @@ def _pki(path, *, names_in_csr=False):
         }
         names = {name: body.pop(name) for name in (*_IN_SUBJECT, *_IN_SANS) if names_in_csr and name in body}
         response = await trial.post(path, body if "issue/" in path else body | {"csr": _csr(names)})
-        return x509.load_pem_x509_certificate(response.data["certificate"].encode())
+        certificate = x509.load_pem_x509_certificate(response.data["certificate"].encode())
+        for name in _IN_SANS.keys() & body.keys() if "sign/" in path else ():  # It omits a name that the role forbids.
+            sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+            require(_IN_SANS[name](body[name]) in sans, "the certificate lacks the name")
+        return certificate
 
     return Mode(_PKI_OBJECTS, send)
 

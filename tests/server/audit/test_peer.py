@@ -103,7 +103,11 @@ def is_under(line: str, prefixes: set[str]) -> bool:
 def report_fields(entry: dict[str, Any]) -> tuple[Any, ...] | None:
     """Return the fields that a report extracts from an entry, except those that differ between runs."""
     access = parse(entry)
-    return access and (*access[2:], bool(access.entity_id))
+    if access is None:
+        return None
+    # OpenBao logs no mount accessor for a denied request, so the accessor is left out.
+    generated = {name: bool(getattr(access, name)) for name in ("entity_id", "request_id")}
+    return access._replace(time=0, mount_accessor="", **generated)
 
 
 def test_entries_have_openbao_s_shape(tmp_path: Path) -> None:

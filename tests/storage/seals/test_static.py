@@ -62,6 +62,12 @@ def test_all_common_key_encodings_are_accepted(content, tmp_path, monkeypatch):
         assert asyncio.run(configured.unwrap(wrapped)) == ROOT
 
 
+def test_a_credential_outside_the_service_is_explained(monkeypatch):
+    monkeypatch.delenv("CREDENTIALS_DIRECTORY", raising=False)
+    with pytest.raises(InvalidRequest, match=r"CREDENTIALS_DIRECTORY is not in the environment.*as root"):
+        StaticSeal.from_config({"current_key_id": "2026", "current_key": "credential://unseal.key"})
+
+
 async def test_the_environment_overrides_the_configuration(monkeypatch):
     monkeypatch.setenv("BAO_STATIC_SEAL_CURRENT_KEY", KEY.hex())
     monkeypatch.setenv("VAULT_STATIC_SEAL_CURRENT_KEY_ID", "2026")
