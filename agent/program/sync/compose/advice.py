@@ -62,8 +62,8 @@ def out_of_reach(compose: Compose, containers: Sequence[Container]) -> ProjectEr
         by_cause.setdefault(cause, []).append(container)
     if not all(map(compose.is_local, containers)):
         lines.append(
-            'If that is an unrelated project, give this one its own name with "name:" in its Compose file. Then run '
-            '"caveau sync remove" and "caveau sync add" here, so that Caveau forgets those containers.'
+            'If that is an unrelated project, run "caveau sync remove" and "caveau sync add" here, so that Caveau '
+            "forgets those containers."
         )
     cause = min(by_cause)
     return ProjectError("restart", "\n".join(lines), Diagnosis(cause, services_of(by_cause[cause])))

@@ -198,7 +198,10 @@ def _obstacle(
 ) -> Obstacle | None:
     """Return a reason to leave a container alone that a dry run would not show."""
     if not compose.is_local(container):
-        advice = 'If that is another project, give this one its own name with "name:" in its Compose file.'
+        advice = (
+            'If that is another project, give this one its own name with "name:" in its Compose file. '
+            "Compose names volumes after the project, so it then starts with empty ones."
+        )
         return Obstacle("elsewhere", f"It was started in {container.directory}. {advice}")
     unread = real_paths(filter(os.path.exists, container.env_files)) - real_paths(compose.inputs.env_files)
     if not model.service(container.service) or (unread and compose.program):
