@@ -42,9 +42,9 @@ def inspect(path: Path) -> Position:
 def force(path: Path, servers: Sequence[Server]) -> Position:
     """Replace the configuration with ``servers``, and apply the whole log, committed or not.
 
-    This is safe only on the most up-to-date surviving node. If the survivors lack a quorum, the node also gives up
-    its disk ID, so that it is no member for any lost node. The configuration cannot list all of those, because some may
-    have joined while this node was off.
+    This is safe only on the most up-to-date surviving node. If the survivors lack a quorum in this node's
+    configuration, it also gives up its disk ID, so that it is no member for any lost node. The configuration cannot
+    list all of those, because some may have joined while this node was off.
     """
     if not any(server.voter for server in servers):
         raise StoreError("a cluster needs at least one voter")
