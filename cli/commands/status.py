@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from typing import Any
 
@@ -158,7 +159,8 @@ def version_history(run: Invocation) -> int:
             for installed in caveau_versions
             for build, installed_at in installed.items()
         ]
-        builds.sort(key=lambda row: row[1])  # The client has sorted the keys as text, which puts 0.10.0 before 0.9.0.
+        # The client has sorted the keys as text, which puts 0.10.0 before 0.9.0. Times have only whole seconds.
+        builds.sort(key=lambda row: (row[1], [int(number) for number in re.findall(r"\d{1,9}", row[0])]))
         text += "\n\n" + values.format_table(("Caveau Version", "Installation Time"), builds)
     return run.echo(text)
 
