@@ -25,8 +25,9 @@ def test_daily_snapshots_are_scheduled(page, accessible, tmp_path):
     page.wait_for_text("verified")
     accessible()
     (first,) = (tmp_path / "snapshots").glob("*.snap")
+    first.unlink()  # A second snapshot has the same name if it is taken in the same second.
     page.click("Take snapshot now")
-    until(lambda: len(list((tmp_path / "snapshots").glob("*.snap"))) > 1, problem=lambda: f"only {first}")
+    until(lambda: list((tmp_path / "snapshots").glob("*Z.snap")))
 
 
 def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, client, tmp_path):
