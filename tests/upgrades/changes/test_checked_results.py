@@ -185,9 +185,10 @@ def test_a_failed_request_keeps_a_membership_and_a_foreign_lease_is_not_forced(r
 
     api.write("sys/namespaces/team")
     lease, _ = issue(api, redis, namespace="team/")
-    reply = api.call("POST", f"sys/leases/revoke-force/{lease['lease_id']}")
-    with release.fixed():
-        assert reply.status == 400
+    for prefix in (lease["lease_id"], "team/m/creds"):
+        reply = api.call("POST", f"sys/leases/revoke-force/{prefix}")
+        with release.fixed():
+            assert reply.status == 400
 
 
 @compared_with(V0_9)
@@ -199,5 +200,6 @@ def test_a_membership_can_be_renewed_and_a_lease_forced_in_its_namespace(release
 
     api.write("sys/namespaces/team")
     lease, works = issue(api, redis, namespace="team/")
+    api.write("sys/leases/revoke-force/m/team")  # has no leases
     api.write(f"team/sys/leases/revoke-force/{lease['lease_id']}")
     assert not works()

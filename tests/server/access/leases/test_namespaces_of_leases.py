@@ -74,6 +74,17 @@ async def test_an_id_as_a_prefix_is_not_reported_as_revoked_in_another_namespace
     assert not server.users.present
 
 
+@pytest.mark.parametrize("route", ["revoke-prefix", "revoke-force"])
+@pytest.mark.parametrize("prefix", ["team", "team/db/creds"])
+async def test_a_prefix_in_a_child_namespace_is_not_reported_as_revoked(server, route, prefix):
+    await issue_lease(server, "team/db/creds/web")
+    with pytest.raises(InvalidRequest, match="another namespace"):
+        await server.call("update", f"sys/leases/{route}/{prefix}")
+    await server.call("update", f"sys/leases/{route}/teams")
+    await server.call("update", f"team/sys/leases/{route}/db/creds")
+    assert not server.users.present
+
+
 async def test_an_id_without_a_namespace_works_in_its_namespace(server, monkeypatch):
     monkeypatch.setattr(leases.Leases, "assign_id", lambda _, __, ___, lease: setattr(lease, "id", "db/creds/web/old"))
     id_ = await issue_lease(server, "team/db/creds/web")
