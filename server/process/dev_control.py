@@ -219,7 +219,7 @@ class DevControl:
         """Return the faults that affect a request, and count the request for each of them."""
         namespaces = next((core.namespaces for core in self._cores if core.namespaces is not None), None)
         secret_path = None if namespaces is None else await kv_secret_path(namespaces, request, api_path)
-        faults = [fault for fault in self._faults if fault.applies_to(request.method, api_path, secret_path)]
+        faults = [fault for fault in self._faults if fault.applies_to(request, api_path, secret_path)]
         for fault in faults:
             fault.triggered += 1
         return faults

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from ...framework.errors import CaveauError, InvalidRequest
@@ -13,6 +14,7 @@ from ...framework.records import record_class
 from ...framework.wire import parse_duration
 from ..http.http_request import HttpRequest
 from ..http.request_headers import RequestHeaders
+from .edge.parsing import parse_query, pop_read_operation
 
 if TYPE_CHECKING:
     from ..namespaces.namespaces import Namespaces
@@ -37,9 +39,9 @@ class Fault:
     headers: Mapping[str, str]
     triggered: int = 0  # number of requests affected so far
 
-    def applies_to(self, method: str, api_path: str, secret_path: str | None) -> bool:
+    def applies_to(self, request: HttpRequest, api_path: str, secret_path: str | None) -> bool:
         """Return whether a request is affected. ``secret_path`` is the result of ``kv_secret_path`` for it."""
-        if self.methods and _same_method(method) not in self.methods:
+        if self.methods and self.methods.isdisjoint(_methods_of(request)):
             return False
         return self.triggered != self.times and (
             matches(api_path, [self.path])
@@ -75,6 +77,15 @@ class Fault:
 def _same_method(method: str) -> str:
     """The API treats PUT as POST, and each client uses only one of them."""
     return "POST" if method == "PUT" else method
+
+
+def _methods_of(request: HttpRequest) -> set[str]:
+    """Return the methods that select a request. Many clients list with GET and ``?list=true``."""
+    methods = {_same_method(request.method)}
+    if request.method == "GET":
+        with suppress(InvalidRequest):  # the request will fail for the same reason
+            methods.add(pop_read_operation(parse_query(request.raw_path.partition("?")[2])).upper())
+    return methods
 
 
 def _parse_methods(value: Any) -> frozenset[str]:

@@ -66,6 +66,13 @@ def test_a_fault_for_writes_spares_reads(caveau, method):
     ] * 2
 
 
+def test_a_fault_for_lists_matches_both_of_their_forms(caveau):
+    with caveau.failing(503, method="LIST"):
+        assert send(caveau, "LIST", "sys/policies/acl").status_code == 503
+        assert send(caveau, "GET", "sys/policies/acl?list=true").status_code == 503
+        assert send(caveau, "GET", "sys/mounts?list=false").ok
+
+
 def test_a_fault_can_be_the_page_of_a_proxy(caveau):
     with caveau.failing(200, body="<h1>Log in</h1>", headers={"Content-Type": "text/html"}):
         response = send(caveau, "GET", "secret/data/order")
