@@ -7,6 +7,7 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from contextlib import AbstractContextManager, nullcontext
 from typing import IO
 
+from . import terminal
 from .errors import CommandError
 
 _UTF16_BOMS = (BOM_UTF16_LE, BOM_UTF16_BE)
@@ -34,6 +35,15 @@ def read_text(path: str) -> str:
         return decode_text(read_bytes(path))
     except UnicodeDecodeError:
         raise _not_text_error(path) from None
+
+
+def read_keys(path: str) -> str:
+    """Like ``read_text``, but prompt for the keys and hide them if they come from a terminal."""
+    if path != "-" or not sys.stdin.isatty():
+        return read_text(path)
+    with terminal.hidden_input():
+        print("Paste each key and press Enter, and then press Ctrl-D. The keys will be hidden.", file=sys.stderr)
+        return read_text(path)
 
 
 def read_verbatim(path: str) -> str:

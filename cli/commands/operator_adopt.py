@@ -116,7 +116,7 @@ class _UnsealKeyReader:
         if not file and not namespace and not sys.stdin.isatty():
             file = "-"
         if file or namespace:
-            return parse_shares(files.read_text(file)) if file and not problem else ()
+            return parse_shares(files.read_keys(file)) if file and not problem else ()
         if problem:
             terminal.warn(terminal.wrap(f"One of these keys is wrong: {problem}. Enter them again."))
         shares: dict[bytes, None] = {}

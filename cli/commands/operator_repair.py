@@ -99,10 +99,7 @@ def _build_request(run: Invocation) -> Request:
 def _read_shares(run: Invocation, kind: str, purpose: str, threshold: int) -> list[str]:
     """Read unseal or recovery keys from ``-keys-file``, or prompt for them on a terminal until the input is empty."""
     if source := run.flags.get_string("keys-file"):
-        try:
-            return list(dict.fromkeys(filter(None, map(str.strip, files.read_text(source).splitlines()))))
-        except files.Unreadable as error:
-            raise CommandError(str(error), 1) from error
+        return list(dict.fromkeys(filter(None, map(str.strip, files.read_keys(source).splitlines()))))
     shares: list[str] = []
     if sys.stdin.isatty():
         needed = f"{threshold} of the {kind} keys" if threshold else f"the {kind} keys"

@@ -250,10 +250,7 @@ def read_shares(run: Invocation) -> list[str]:
     source = run.flags.get_string("keys-file")
     if not source:
         return []
-    try:
-        return [line.strip() for line in files.read_text(source).splitlines() if line.strip()]
-    except files.Unreadable as error:
-        raise CommandError(str(error), 1) from error
+    return [line.strip() for line in files.read_keys(source).splitlines() if line.strip()]
 
 
 async def unseal_snapshot(

@@ -112,6 +112,24 @@ def test_inspect_with_keys(caveau, files):
     assert "key is shorter" in result.err
 
 
+def test_keys_that_are_pasted_at_a_terminal_are_hidden(files):
+    keyboard, screen = os.openpty()
+    command = [sys.executable, "-m", "caveau", "operator", "verify", "-keys-file=-", str(files.older)]
+    with subprocess.Popen(command, stdin=screen, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as verify:
+        assert "Ctrl-D" in verify.stderr.readline()
+        os.write(keyboard, files.keys.read_bytes() + b"\n\x04")
+        output, _ = verify.communicate()
+    assert verify.returncode == 0
+    assert "not decrypted" not in output
+    os.write(keyboard, b"typed afterwards\n")
+    shown = b""
+    while b"afterwards" not in shown:
+        shown += os.read(keyboard, 1024)
+    assert shown.strip() == b"typed afterwards"
+    os.close(keyboard)
+    os.close(screen)
+
+
 def test_inspect_prints_a_table(caveau, files):
     lines = caveau("operator", "raft", "snapshot", "inspect", str(files.older)).out.splitlines()
     assert lines[0].split() == ["Key", "Value"]
