@@ -9,6 +9,7 @@ from typing import Annotated, Any
 from ...clouds.aws.access_keys import create_intended_key, delete_access_key, list_access_keys
 from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
+from ...clouds.lost_keys import was_created_around
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
 from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
@@ -17,7 +18,7 @@ from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.records import record_class
 from ...framework.storage import ReadView, View
-from ...framework.stored_record import from_stored, later_field
+from ...framework.stored_record import StoredRecord, from_stored, later_field
 from ...framework.toolkit.schedules import Schedule, normalize_schedule_changes
 from ...framework.wire import PAIRS
 from ..failures import notify_on_failure
@@ -26,6 +27,7 @@ from . import users
 from .config import ConfigRoutes, RootConfig
 
 _SCHEDULE_PREFIX = "static/"
+_CREATION_PREFIX = "static-creation/"
 _ROTATE_EVENT = "aws/rotate"
 _MIN_ROTATION_PERIOD_SECONDS = 60
 _MAX_ACCESS_KEYS = 2  # the limit per IAM user
@@ -72,6 +74,18 @@ class StaticRole(Schedule):
             raise InvalidRequest("assume_role_arn and assume_role_session_name must be set together")
         if self.assume_role_arn and Principal.parse(self.assume_role_arn).kind != "role":
             raise InvalidRequest("assume_role_arn must be the ARN of a role")
+
+
+@record_class(frozen=True, slots=True)
+class UnfinishedCreation(StoredRecord):
+    """The last attempt to create a role for an IAM user, stored by the user's unique ID until a role has a new key.
+
+    Its intent cannot take the place of this record: recovery ends even if a key of unknown origin remains.
+    ``keys`` has the IDs of the keys that the user had before ``time``.
+    """
+
+    time: float
+    keys: tuple[str, ...]
 
 
 class StaticRoleParams(RoleName, fields_of=StaticRole):
@@ -210,9 +224,14 @@ class StaticRoleRoutes(ConfigRoutes):
                     f"{role.username} now refers to a different IAM user: create another static role for it"
                 )
             keys = await list_access_keys(api, role.username, role.assumed)
+            is_creation = not role.access_key
             if len(keys) >= _MAX_ACCESS_KEYS:
-                oldest = _key_to_replace(role, keys, await self._keys_in_use(api, except_role=name))
-                await delete_access_key(api, role.username, oldest, role.assumed)
+                in_use = await self._keys_in_use(api, except_role=name)
+                if is_creation:
+                    await self._check_no_leftover_key(id, role.username, keys, in_use)
+                await delete_access_key(api, role.username, _key_to_replace(role, keys, in_use), role.assumed)
+            if is_creation:
+                await self._record_creation(id, keys)
             details = {"name": name, "username": role.username, "role": role.assumed, "others": [*keys]}
             async with self.system.intend("static", details) as intent:
                 new_key = await create_intended_key(self.system, intent, api, role.username, role.assumed)
@@ -226,12 +245,40 @@ class StaticRoleRoutes(ConfigRoutes):
                     previous_key=role.access_key,
                     due=role.next_rotation(self.clock.time()),
                 )
-                await self.system.transact(
-                    partial(self.store_static_role, name=name, old=role, new=new), settles=intent
-                )
+
+                async def store(view: View) -> None:
+                    await self.store_static_role(view, name, role, new)
+                    view.delete(_CREATION_PREFIX + id)
+
+                await self.system.transact(store, settles=intent)
                 del self.unstored_keys[intent.id]
         self.system.notify(_ROTATE_EVENT, f"static-roles/{name}", lambda: metadata)
         return new
+
+    async def _record_creation(self, user_id: str, keys: dict[str, float]) -> None:
+        async def store(view: View) -> None:
+            view.put(_CREATION_PREFIX + user_id, UnfinishedCreation(self.clock.time(), tuple(keys)).dump())
+
+        await self.system.transact(store)
+
+    async def _check_no_leftover_key(
+        self, user_id: str, username: str, keys: dict[str, float], in_use: set[str]
+    ) -> None:
+        """Raise InvalidRequest if one of ``keys`` may come from a failed attempt to create a role for the user.
+
+        Neither key may then make room: the user had only the older one, and somebody else may have created the newer.
+        """
+        raw = await self.system.transact(lambda view: view.get(_CREATION_PREFIX + user_id))
+        if raw is None:
+            return
+        attempt = UnfinishedCreation.load(raw)
+        for key in keys.keys() - in_use - set(attempt.keys):
+            if was_created_around(keys[key], attempt.time):
+                raise InvalidRequest(
+                    f"{username} has no room for another access key, and a failed attempt to create a static role may "
+                    f"have left the access key {key}: delete it in AWS (or the other key, if somebody uses this one), "
+                    "and try again"
+                )
 
     async def _keys_in_use(self, api: AwsApi[RootConfig], except_role: str = "") -> set[str]:
         """Return the IDs of the mount's own access key, and of the current keys of its static roles."""

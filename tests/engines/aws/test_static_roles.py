@@ -227,6 +227,40 @@ async def test_the_keys_of_later_rotations_are_not_listed(engine):
     assert await abandoned_names(engine) == []
 
 
+@pytest.mark.parametrize("name", ["app", "renamed"])
+@pytest.mark.parametrize("is_recovered", [False, True])
+async def test_retrying_an_interrupted_creation_keeps_the_original_key(engine, name, is_recovered):
+    await interrupt_rotation(engine, "static-roles/app", lambda: engine.amazon.iam.create_access_key("app"))
+    await engine.configure()  # The mount no longer uses the original key, which would protect it.
+    original, leftover = access_key_ids(engine)
+    if is_recovered:
+        await engine.recovered(seconds=0)
+        await engine.server.seal()
+        await engine.server.unseal()
+        engine.server.clock.advance(7 * 86400)
+    with pytest.raises(InvalidRequest, match=f"may have left the access key {leftover}"):
+        await engine("update", f"static-roles/{name}", username="app", rotation_period="1h")
+    assert access_key_ids(engine) == [original, leftover]
+    engine.amazon.iam.delete_access_key(leftover, "app")
+    await engine("update", f"static-roles/{name}", username="app", rotation_period="1h")
+    assert access_key_ids(engine) == [original, (await engine("read", f"static-creds/{name}"))["access_key"]]
+
+
+@pytest.mark.parametrize("history", ["none", "failed long ago", "failed and then succeeded"])
+async def test_creation_replaces_the_older_of_two_keys(engine, user, history):
+    if history != "none":
+        await interrupt_rotation(engine, "static-roles/app", lambda: None)
+        await engine.recovered(seconds=0)
+        await engine.configure()
+    if history == "failed and then succeeded":
+        await engine("update", "static-roles/app", username=user, rotation_period="1h")
+        await engine("delete", "static-roles/app")
+    newer = engine.amazon.iam.create_access_key(user)
+    newer.create_date += timedelta(minutes=60 if history == "failed long ago" else 1)
+    await engine("update", "static-roles/app", username=user, rotation_period="1h")
+    assert access_key_ids(engine) == [newer.access_key_id, (await engine("read", "static-creds/app"))["access_key"]]
+
+
 async def test_a_newer_key_of_somebody_else_stops_the_rotation(engine, user):
     engine.amazon.iam.users[user].access_keys.clear()
     await engine("update", "static-roles/app", username=user, rotation_period="1h")

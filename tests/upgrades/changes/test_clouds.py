@@ -10,6 +10,7 @@ from caveau.tests.auth.google import SERVER, WEB, google
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 from caveau.tests.engines.aws.conftest import POLICY
+from caveau.tests.engines.aws.strict import StrictIam
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
 from caveau.tests.support.released import V0_8, V0_9
 
@@ -167,3 +168,30 @@ def test_an_interrupted_rotation_keeps_the_key_of_somebody_else(release, api):
         api.require("DELETE", "sys/mounts/gcp")  # harmless: no key is in doubt
     with release.fixed():
         assert is_kept
+
+
+@compared_with(V0_9)
+def test_retrying_the_creation_of_an_aws_static_role_keeps_the_keys_of_the_user(release, api):
+    def be_faster(action):
+        if action == "CreateAccessKey":
+            cloud.iam.create_access_key("app")
+            return 503, "ServiceUnavailable"
+        return None
+
+    with aws() as cloud:
+        keys = {"access_key": cloud.server.access_key, "secret_key": cloud.server.secret_key}
+        endpoints = dict.fromkeys(("iam_endpoint", "sts_endpoint"), cloud.endpoint)
+        api.write("sys/mounts/aws", {"type": "aws"})
+        api.write("aws/config/root", keys | endpoints | {"max_retries": 0})
+        for user in ("web", "app"):
+            cloud.user(user)
+        cloud.iam.create_access_key("web")
+        api.write("aws/static-roles/web", {"username": "web", "rotation_period": "1h"})  # harmless: a first attempt
+        iam, role = StrictIam(cloud), {"username": "app", "rotation_period": "1h"}
+        iam.refuse = be_faster
+        assert not api.call("POST", "aws/static-roles/app", role).ok
+        iam.reset()
+        reply = api.call("POST", "aws/static-roles/app", role)
+    with release.fixed():
+        assert not reply.ok
+        assert "DeleteAccessKey" not in iam.seen
