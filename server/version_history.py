@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import Any
 
 import orjson
@@ -22,14 +21,6 @@ def previous_versions(raw: bytes | None) -> list[dict[str, Any]]:
     if entries and entries[-1]["version"] == _RUNNING_VERSION:
         return []
     return [entry for entry in entries if entry["version"] != _RUNNING_VERSION]
-
-
-def history_digest(raw: bytes | None) -> str:
-    """Return a value that changes whenever another version has been active. It is empty until the running version is
-    the last one in the history."""
-    if not raw or orjson.loads(raw)[-1]["version"] != _RUNNING_VERSION:
-        return ""
-    return hashlib.sha256(raw).hexdigest()
 
 
 def record_version(raw: bytes | None, build_date: str, now: float) -> bytes | None:

@@ -4,8 +4,7 @@ Release 0.1.0 had no such index, and damage can remove entries from it. The firs
 it: a scan finds the tokens without an entry, and a background task adds their entries and records the namespace as
 complete. Readers use the result of the scan meanwhile, so no revocation waits for a write, or fails with one.
 
-A repair and a restore delete the record. It is also void once another version has been active, because 0.8.0 repairs
-and restores without deleting it. Readers ignore entries whose token no longer exists.
+A repair and a restore delete the record. Readers ignore entries whose token no longer exists.
 """
 
 from __future__ import annotations
@@ -25,7 +24,6 @@ from ....storage.health import StorageHealth
 from ....storage.store import Store
 from ....storage.transaction import on_commit
 from ...mounts.layout import ENTITY_INDEX_KEY, token_namespace_prefix
-from ...version_history import VERSIONS_KEY, history_digest
 from .entry import TokenEntry
 
 _PAGE_SIZE = 500
@@ -84,8 +82,7 @@ class EntityIndex:
         """Find the tokens of a namespace that are missing from the index. It may read all tokens, but never writes."""
         if self._is_scanned(prefix):
             return
-        _, migrated = await _load_record(store)
-        if prefix in migrated and not self._may_have_lost_entries:
+        if prefix in await _load_migrated(store) and not self._may_have_lost_entries:
             return
         async with self._scanning:
             while not self._is_scanned(prefix):
@@ -131,16 +128,18 @@ class EntityIndex:
         scan.unindexed = {}
 
     async def _record(self, scan: _Scan, txn: View) -> None:
-        history, prefixes = await _load_record(txn)  # a later reset conflicts with this read
-        if history and scan.resets == self._resets:
-            txn.put(ENTITY_INDEX_KEY, orjson.dumps({history: sorted({*prefixes, scan.prefix})}))
+        prefixes = await _load_migrated(txn)  # a later reset conflicts with this read
+        if scan.resets == self._resets:
+            txn.put(ENTITY_INDEX_KEY, orjson.dumps({"prefixes": sorted({*prefixes, scan.prefix})}))
 
 
-async def _load_record(view: ReadView) -> tuple[str, list[str]]:
-    """Return the digest of the version history, and the prefixes of the namespaces that were migrated under it."""
-    history = history_digest(await get_intact(view, VERSIONS_KEY))
-    record = orjson.loads(await get_intact(view, ENTITY_INDEX_KEY) or b"{}")
-    return history, record.get(history, [])
+async def _load_migrated(view: ReadView) -> list[str]:
+    """Return the prefixes of the namespaces whose index is complete.
+
+    Release 0.9.0 stores them in another field. That one is ignored, because 0.8.0 may have repaired the store since.
+    """
+    record: dict[str, list[str]] = orjson.loads(await get_intact(view, ENTITY_INDEX_KEY) or b"{}")
+    return record.get("prefixes", [])
 
 
 async def _find_unindexed(view: ReadView, prefix: str) -> dict[str, list[str]]:

@@ -2,6 +2,7 @@
 
 import asyncio
 
+import orjson
 import pytest
 from caveau.framework.errors import StoreError
 from caveau.server import version_history
@@ -135,17 +136,18 @@ async def test_a_failed_migration_is_reported_and_does_not_weaken_a_revocation(s
     assert await server.store.get(ENTITY_INDEX_KEY) is None
 
 
-@pytest.mark.parametrize("has_recorded_its_version", [True, False])
-async def test_the_record_is_void_after_another_version_was_active(server, has_recorded_its_version):
-    """The cleanup of a pending revocation can start before a new leader has recorded its version."""
+async def test_an_upgrade_does_not_scan_again(server, monkeypatch):
     await migrate(server)
-    await lose_index(server)
+    monkeypatch.setattr(version_history, "_RUNNING_VERSION", "2.0.0+caveau.other")
     await restart(server)
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(version_history, "_RUNNING_VERSION", "2.0.0+caveau.other")
-        await restart(server)
-    if has_recorded_its_version:
-        await restart(server)
+    await assert_revocation_finds_all(server)
+    assert server.scans == [PREFIX]
+
+
+async def test_the_record_of_release_0_9_does_not_count(server):
+    """Its field is a digest of the version history. Release 0.8.0 has repaired stores without deleting the record."""
+    await server.tenant.store.change({ENTITY_INDEX_KEY: orjson.dumps({"0" * 64: [PREFIX]})})
+    await restart(server)
     await assert_revocation_finds_all(server)
 
 
