@@ -6,7 +6,7 @@ import time
 
 import pytest
 import requests
-from caveau.tests.support.released import V0_7, V0_8
+from caveau.tests.support.released import NEWEST, V0_7
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
@@ -66,7 +66,7 @@ def test_a_server_that_was_reset_stays_healthy_and_keeps_the_newer_snapshot(rele
         assert newer in stored(tmp_path)
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_a_downgrade_and_an_upgrade_leave_no_snapshot_behind(release, tmp_path):
     with (new := Installation(Release(CURRENT), tmp_path, STORAGE)).running() as api:
         save_schedule(api, tmp_path)

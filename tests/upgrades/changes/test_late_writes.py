@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import requests
 from caveau.tests.support.peers import clean_environment, free_port
-from caveau.tests.support.released import V0_3, V0_8
+from caveau.tests.support.released import NEWEST, V0_3
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
@@ -133,7 +133,7 @@ def test_the_proxy_repeats_a_write_that_a_sealed_server_has_rejected(release, tm
 
 @pytest.mark.long
 @pytest.mark.parametrize("store", ["raft", "postgresql"])
-@compared_with(V0_8)
+@compared_with(NEWEST, long=True)
 def test_a_step_down_between_releases_causes_no_errors(release, tmp_path, request, store):
     """One node runs ``release``, and the other the current commit. Each of them steps down twice."""
     url = "" if store == "raft" else (database := request.getfixturevalue("postgresql")).url(database.create_database())

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import requests
 from caveau.tests.support import released
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.released import NEWEST, V0_8
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
@@ -45,7 +45,7 @@ def test_a_restored_copy_deletes_no_snapshot_of_the_real_server(release, tmp_pat
         assert backups <= stored(tmp_path)
 
 
-@compared_with(V0_8)
+@compared_with(NEWEST)
 def test_a_schedule_keeps_pruning_across_a_downgrade_and_an_upgrade(release, tmp_path):
     with (new := Installation(Release(CURRENT), tmp_path, STORAGE)).running() as api:
         save_schedule(api, tmp_path)
@@ -59,7 +59,12 @@ def test_a_schedule_keeps_pruning_across_a_downgrade_and_an_upgrade(release, tmp
 
 @pytest.mark.parametrize(
     ("storage", "first", "others"),
-    [("raft", CURRENT, CURRENT), ("postgresql", CURRENT, CURRENT), ("raft", CURRENT, V0_8), ("raft", V0_8, CURRENT)],
+    [
+        ("raft", CURRENT, CURRENT),
+        ("postgresql", CURRENT, CURRENT),
+        ("raft", CURRENT, NEWEST),
+        ("raft", NEWEST, CURRENT),
+    ],
 )
 def test_the_next_active_node_keeps_the_rule_after_a_restore(storage, first, others, tmp_path, request):
     url = "" if storage == "raft" else (server := request.getfixturevalue("postgresql")).url(server.create_database())

@@ -13,7 +13,7 @@ from caveau.storage.snapshots import unpack
 from caveau.storage.snapshots.state import open_reader
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.support.peers import free_port, server_at
-from caveau.tests.support.released import V0_5, V0_8
+from caveau.tests.support.released import NEWEST, V0_5
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Api, Release, compared_with
@@ -104,7 +104,7 @@ def test_old_shares_and_an_old_snapshot_do_not_open_a_new_snapshot(release, tmp_
         assert b"later PIN" not in readable
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_a_standby_follows_rekeys_even_while_it_is_unreachable(release, nodes):
     nodes.start(release, "a")
     standby = nodes.start(Release(CURRENT), "b")
@@ -116,7 +116,7 @@ def test_a_standby_follows_rekeys_even_while_it_is_unreachable(release, nodes):
     nodes.assert_serves(standby)
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_a_standby_of_either_release_follows_a_rekey(release, nodes):
     nodes.start(Release(CURRENT), "a")
     standby = nodes.start(release, "b")
@@ -124,7 +124,7 @@ def test_a_standby_of_either_release_follows_a_rekey(release, nodes):
     nodes.assert_serves(standby)
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_either_release_opens_the_files_of_a_node_that_was_killed_after_a_rekey(release, tmp_path):
     with Nodes(tmp_path, RAFT) as nodes:
         api = nodes.start(Release(CURRENT), "a")

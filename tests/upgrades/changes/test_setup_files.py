@@ -122,7 +122,7 @@ def test_a_first_setup_replaces_the_unit_of_a_deleted_server_but_not_that_of_an_
 def test_the_previous_setup_downgrades_a_home_server(tmp_path):
     with Machine(tmp_path / "machine") as machine:
         machine.run(CAVEAU, "setup", "-yes")
-        machine.run(*released.command(released.V0_8), "setup", "-yes")
+        machine.run(*released.command(released.V0_9), "setup", "-yes")
         script = ". /etc/profile.d/caveau.sh; curl -s --cacert $VAULT_CACERT $VAULT_ADDR/v1/sys/health"
         health = json.loads(machine.run("sh", "-ec", script))
-    assert (health["caveau_version"].partition("+")[0], health["sealed"]) == ("0.8.0", False)
+    assert (health["caveau_version"].partition("+")[0], health["sealed"]) == ("0.9.0", False)

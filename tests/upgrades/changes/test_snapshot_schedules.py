@@ -3,7 +3,7 @@
 import shutil
 
 import pytest
-from caveau.tests.support.released import V0_4, V0_8
+from caveau.tests.support.released import NEWEST, V0_4
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
@@ -54,7 +54,7 @@ def test_an_older_directory_is_still_served_but_reported(release, node, tmp_path
             assert health.get("storage_writes_lost")
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_a_padded_log_and_a_schedule_with_keep_latest_survive_a_downgrade(release, tmp_path):
     storage = 'storage "raft" { path = "$HOME/data" }'
     with (new := Installation(Release(CURRENT), tmp_path, storage)).running() as api:

@@ -4,7 +4,7 @@ import shutil
 import subprocess
 
 import pytest
-from caveau.tests.support.released import V0_5, V0_8
+from caveau.tests.support.released import NEWEST, V0_5
 from caveau.tests.support.waiting import until
 
 from .comparison import CURRENT, Release, compared_with
@@ -36,7 +36,7 @@ def test_an_older_directory_is_still_served_but_reported(release, tmp_path):
             assert has_alarm(api)
 
 
-@compared_with(V0_8, long=True)
+@compared_with(NEWEST, long=True)
 def test_a_test_suite_copies_and_resets_a_directory_that_has_a_snapshot(release, tmp_path):
     def run(script):
         subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)

@@ -219,7 +219,7 @@ def test_containers_of_another_version_of_compose_are_recreated(host):
 
 @pytest.mark.long
 @pytest.mark.parametrize("step", ["written", "before up", "during up"])
-def test_an_update_that_the_previous_release_began_is_completed(host, start, step):
+def test_an_update_that_release_0_8_began_is_completed(host, start, step):
     before = start(DB_AND_WEB | {"dns": service()})
     host.rotate("hunter2")
     python = released.python(released.installed(released.V0_8))
@@ -234,5 +234,5 @@ def test_the_previous_release_completes_our_update(host, start):
     start(DB_AND_WEB)
     host.rotate("hunter2")
     assert subprocess.run([sys.executable, "-c", KILLED_SYNC, "before up"]).returncode < 0
-    subprocess.run([*released.command(released.V0_8), "sync"], check=True)
+    subprocess.run([*released.command(released.NEWEST), "sync"], check=True)
     assert (inside("db"), inside("web")) == ("hunter2", "hunter2")

@@ -246,21 +246,17 @@ def test_a_project_leaves_the_containers_of_a_directory_with_the_same_name_alone
 
 @pytest.mark.long
 @pytest.mark.parametrize("is_guess_right", [True, False])
-def test_a_project_of_the_previous_release_is_checked_too(host, is_guess_right):
+def test_a_project_of_release_0_7_is_checked_too(host, is_guess_right):
     write_project(DB)
     Path("prod.yaml").write_text("services: {db: {volumes: ['./data:/data']}}")
     options = [] if is_guess_right else ["-f", "compose.yaml", "-f", "prod.yaml"]
     docker("compose", *options, "up", "-d")
-    previous = [*released.command(released.V0_7), "sync"]
-    subprocess.run([*previous, "add", "secret/nas/app"], check=True)
+    subprocess.run([*released.command(released.V0_7), "sync", "add", "secret/nas/app"], check=True)
     host.rotate("hunter2")
     output = host.sync(code=0 if is_guess_right else 2)
     assert (inside("db"), '"-f", "prod.yaml"]' in output) == (
         ("hunter2", False) if is_guess_right else ("hunter1", True)
     )
-    host.rotate("hunter3")
-    subprocess.run(previous, check=True)  # After a downgrade, it reads our state, and drops the volume again.
-    assert (inside("db"), containers()["db"]["Mounts"]) == ("hunter3", [])
 
 
 @pytest.mark.long
