@@ -1,7 +1,7 @@
 """Tells a recreated userpass user or AppRole from the deleted one of the same name.
 
 An account has a random uid, which its tokens record. Tokens from before 0.3.0 have none, so the uid ends in the
-account's creation time, where 0.4.0 expects it too: such a token belongs to the account if it is the younger one.
+account's creation time: such a token belongs to the account if it is the younger one.
 """
 
 from __future__ import annotations

@@ -212,7 +212,7 @@ class MountEntry:
         """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
         engine.
 
-        ``case_sensitive_alias`` is stored as an option, where 0.4.0 expects it. It reads ``NOT_CHOSEN`` as true.
+        ``case_sensitive_alias`` is stored as an option, where earlier releases have stored it and expect it.
         """
         entry = replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
         if (is_sensitive := self.config.case_sensitive_alias) is not None:

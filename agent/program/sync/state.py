@@ -36,7 +36,7 @@ class Delivered(NamedTuple):
 
 
 class Baseline(NamedTuple):
-    """What later changes of a file are compared with. Release 0.7.0 could not load these as fields of `Delivered`."""
+    """What later changes of a file are compared with."""
 
     variables: dict[str, str] | None  # the digest of each variable of the secrets, for an env file
     edits: list[str]  # the secrets' variables that the file has changed or removed
@@ -80,7 +80,7 @@ class Note(NamedTuple):
 class Update(NamedTuple):
     """What remains to be done to the containers. A delivery sets the first two fields, which become notes.
 
-    The next two repeat the notes in the form that release 0.8.0 reads, which could not load further fields.
+    The next two are derived from the notes. A state file from release 0.8.0 has only these fields, and no notes.
     """
 
     paths: Sequence[str] = ()

@@ -47,7 +47,7 @@ class Cutoff:
 
     ``spared`` has the hashes of those that stay valid. ``is_pending`` is true until the stored ones are deleted.
     ``mount`` is the accessor of the auth mount at ``point``. It decides for the tokens that record their mount.
-    ``login`` limits the cutoff to one login of that mount. Release 0.4.0 ignores it, and so revokes more.
+    ``login`` limits the cutoff to one login of that mount.
     """
 
     point: str

@@ -4,7 +4,7 @@ Such a batch token is not stored, and has no parent. When it obtains a lease, it
 revocation can find the token's leases, or spare them. A lease parent has no value with which a client could use it, and
 no policies.
 
-Release 0.4.0 also stores a *shared* lease parent, which its batch tokens name as their parent.
+Release 0.4.0 also stored a *shared* lease parent, which its batch tokens name as their parent.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from .accessors import KEY_SIZE
 from .entry import GENERATION, LOGIN, MOUNT, ROOT_PATH, TokenEntry
 
 SHARED_FOLDER: Final = "sys/token/anchor/"
-"""Where release 0.4.0 finds its shared lease parents. It does not mind missing entries."""
+"""Where release 0.4.0 listed its shared lease parents. The entries are now only deleted."""
 _COPIED: Final = (LOGIN, MOUNT)  # the extensions by which a revocation selects tokens
 _KEY_PREFIX: Final = "0" * 14
 _KEY_SUFFIX_BYTES: Final = KEY_SIZE - len(_KEY_PREFIX) // 2
