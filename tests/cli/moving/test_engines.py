@@ -53,7 +53,8 @@ class Move:
         variables = {"ADDR": addresses["new"], "TOKEN": self.new.settings.token, "FROM_TOKEN": self.old.settings.token}
         if self.homes:
             variables["CACERT"] = str(self._folder / "trusted.pem")
-            (self._folder / "trusted.pem").write_text("".join(home.ca_file.read_text() for home in self.homes.values()))
+            certificates = [home.ca_file.read_text() for home in self.homes.values()]
+            (self._folder / "trusted.pem").write_text("\n".join(certificates))
         result = subprocess.run(
             [*self._program, "operator", "copy", f"-from={addresses['old']}"], cwd=self._folder, text=True, check=False,
             env=clean_environment(self._folder) | {f"VAULT_{name}": value for name, value in variables.items()},
@@ -127,8 +128,8 @@ def test_a_copy_works_or_lists_the_difference(stack, tmp_path, source, destinati
 def test_the_trial_finds_the_bugs_of_0_9(stack, tmp_path):
     kinds = set()
     for source, destination in (("home", "vault"), ("bao", "home")):
-        (tmp_path / source).mkdir()
-        kinds |= Move(stack, tmp_path / source, source, destination, command(V0_9)).run(0).keys()
+        (folder := tmp_path / f"from-{source}").mkdir()
+        kinds |= Move(stack, folder, source, destination, command(V0_9)).run(0).keys()
     assert kinds >= {
         "a key has another type", "a key does not work", "the CRL lacks a certificate", "a key has lost its name",
         "a cleared setting stays in silence", "a deleted CA stays in silence", "a home server loses its CA",
