@@ -7,7 +7,6 @@ from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from contextlib import AbstractContextManager, nullcontext
 from typing import IO
 
-from . import terminal
 from .errors import CommandError
 
 _UTF16_BOMS = (BOM_UTF16_LE, BOM_UTF16_BE)
@@ -38,12 +37,19 @@ def read_text(path: str) -> str:
 
 
 def read_keys(path: str) -> str:
-    """Like ``read_text``, but prompt for the keys and hide them if they come from a terminal."""
-    if path != "-" or not sys.stdin.isatty():
+    """Like ``read_text``, but prompt for the keys and hide them if they come from a Unix terminal."""
+    if sys.platform == "win32" or path != "-" or not sys.stdin.isatty():
         return read_text(path)
-    with terminal.hidden_input():
+    import termios  # getpass would discard the other lines of a paste
+
+    shown, hidden = termios.tcgetattr(sys.stdin), termios.tcgetattr(sys.stdin)
+    hidden[3] = hidden[3] & ~termios.ECHO | termios.ECHONL
+    termios.tcsetattr(sys.stdin, termios.TCSANOW, hidden)
+    try:
         print("Paste each key and press Enter, and then press Ctrl-D. The keys will be hidden.", file=sys.stderr)
         return read_text(path)
+    finally:
+        termios.tcsetattr(sys.stdin, termios.TCSANOW, shown)
 
 
 def read_verbatim(path: str) -> str:

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import TextIO
 
 from . import environment
@@ -81,20 +79,6 @@ def confirm(question: str) -> bool:
     except EOFError:
         print()
         return False
-
-
-@contextmanager
-def hidden_input() -> Iterator[None]:
-    """Keep the terminal on standard input from showing what is typed."""
-    import termios
-
-    shown, hidden = termios.tcgetattr(sys.stdin), termios.tcgetattr(sys.stdin)
-    hidden[3] = hidden[3] & ~termios.ECHO | termios.ECHONL
-    termios.tcsetattr(sys.stdin, termios.TCSANOW, hidden)
-    try:
-        yield
-    finally:
-        termios.tcsetattr(sys.stdin, termios.TCSANOW, shown)
 
 
 def prompt_hidden(prompt: str) -> str:
