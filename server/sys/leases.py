@@ -137,6 +137,7 @@ class LeaseRoutes(RouteGroup):
     @measured("expire.revoke-prefix")
     async def revoke_prefix(self, req: CoreRequest, p: PrefixParams) -> Response | None:
         """Revoke all leases under a path."""
+        self._check_prefix(req, p.prefix)
         for prefix in await self._stored_prefixes(req, p.prefix):
             if p.sync:
                 await self.revocations.revoke_prefix(prefix, expire=True)
@@ -149,6 +150,7 @@ class LeaseRoutes(RouteGroup):
     @measured("expire.revoke-force")
     async def revoke_force(self, req: CoreRequest, p: ForcedParams) -> None:
         """Delete all leases under a path, even if their revocation fails."""
+        self._check_prefix(req, p.prefix)
         for prefix in await self._stored_prefixes(req, p.prefix):
             await self.revocations.revoke_prefix(prefix, force=True)
 
@@ -189,15 +191,18 @@ class LeaseRoutes(RouteGroup):
         if owner is not None and owner.id != req.namespace.id:
             raise InvalidRequest("the lease belongs to another namespace: send the request to that namespace")
 
+    def _check_prefix(self, req: CoreRequest, prefix: str) -> None:
+        """Reject a prefix of another namespace's leases, whose revocation would succeed without revoking them."""
+        self._check_namespace(req, prefix)  # which may be a whole ID
+        if self.routing.tree.find(req.namespace.path, f"{prefix}/")[0].id != req.namespace.id:
+            raise InvalidRequest("the prefix is in another namespace: send the request to that namespace")
+
     async def _stored_prefixes(self, req: CoreRequest, prefix: str) -> list[str]:
         """Return the prefixes under which the leases of a path may be stored.
 
         These are the canonical prefix, which was authorized, and the one that the client sent, because earlier releases
-        kept the request's spelling in lease IDs. Raises InvalidRequest if the leases are in another namespace.
+        kept the request's spelling in lease IDs.
         """
-        self._check_namespace(req, prefix)  # which may be a whole ID
-        if self.routing.tree.find(req.namespace.path, f"{prefix}/")[0].id != req.namespace.id:
-            raise InvalidRequest("the prefix is in another namespace: send the request to that namespace")
         return list(dict.fromkeys((await resolve_lease_path(self.router, root_view(req), prefix), prefix)))
 
     async def _stored_id(self, req: CoreRequest, id_: str) -> str:

@@ -201,5 +201,6 @@ def test_a_membership_can_be_renewed_and_a_lease_forced_in_its_namespace(release
     api.write("sys/namespaces/team")
     lease, works = issue(api, redis, namespace="team/")
     api.write("sys/leases/revoke-force/m/team")  # has no leases
+    assert api.call("LIST", "sys/leases/lookup/team/m/").status == 404
     api.write(f"team/sys/leases/revoke-force/{lease['lease_id']}")
     assert not works()

@@ -1,7 +1,7 @@
 """A lease ID names its namespace, and deleting a namespace lists the credentials that it could not revoke."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, Unavailable
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
 from caveau.server.access.leases import abandoned, leases
 from caveau.server.access.leases.lease import LeaseEntry
 from caveau.tests.server.harness import Server
@@ -83,6 +83,13 @@ async def test_a_prefix_in_a_child_namespace_is_not_reported_as_revoked(server, 
     await server.call("update", f"sys/leases/{route}/teams")
     await server.call("update", f"team/sys/leases/{route}/db/creds")
     assert not server.users.present
+
+
+async def test_listing_a_prefix_in_a_child_namespace_finds_nothing(server):
+    id_ = await issue_lease(server, "team/db/creds/web")
+    for prefix in ("team/", "team/db/creds/", id_):
+        with pytest.raises(NotFound):
+            await server.call("list", f"sys/leases/lookup/{prefix}")
 
 
 async def test_an_id_without_a_namespace_works_in_its_namespace(server, monkeypatch):
