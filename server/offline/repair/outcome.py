@@ -16,7 +16,8 @@ from ...seal.root_key import STORED_ROOT
 REKEY_WARNING = "WARNING: Unseal keys or a root key that you have replaced may be valid again"
 REKEY_ADVICE = (
     "Only an older copy of the sealed root key could decrypt the data.",
-    'As soon as the server is unsealed, run "caveau operator rekey".',
+    'As soon as the server is unsealed, run "caveau operator rekey" if it has key shares.',
+    'With auto-unseal, run "caveau write -f sys/rotate/root".',
 )
 _GAPS_HEADING = "Other entries may be missing. Their names are unknown, but their storage keys would sort"
 _CONSENT_HEADING = (

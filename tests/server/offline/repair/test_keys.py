@@ -114,6 +114,7 @@ def test_the_report_starts_with_a_warning_if_the_sealed_root_key_is_older(histor
     warning = (outcome.saved_in / "report.txt").read_text().split("\n\n")[0]
     assert warning.startswith("WARNING")
     assert "caveau operator rekey" in warning
+    assert "sys/rotate/root" in warning
 
 
 def test_an_unseal_key_is_not_missed_after_a_migration_to_auto_unseal(history, tmp_path):
