@@ -26,12 +26,15 @@ def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[
             f"a second process has the identity of this node, and node {peer} rejects it. One of the two machines is "
             f"probably a copy of the other: run `caveau status` on node {peer}, and stop the process that it names"
         )
+    # Neither side of a recovery knows whether it was needed. After a needless one, the other side has the good data.
     for connection in transport.open_connections:
         if connection.peer and connection.identity in transport.dropped_disks:
             lost = connection.identity[0]
             causes[f"old data of {lost}"] = (
-                f"node {lost} at {connection.host} was left out when this cluster was recovered, and is ignored. It "
-                "may serve outdated secrets: stop it, and empty its data directory before it joins again"
+                f"node {lost} at {connection.host} was left out when this cluster was recovered, and is ignored. "
+                "If the old cluster never lost its quorum, the recovery has cut this node off from it: stop this node, "
+                f"and empty its data directory before it joins again. Otherwise, do that to node {lost}, which may "
+                "serve outdated secrets"
             )
     if peer := transport.gatekeeper.rejected_by(COPY):
         causes[node] = (
@@ -40,8 +43,9 @@ def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[
         )
     if peer := transport.gatekeeper.rejected_by(DROPPED):
         causes[node] = (
-            f"the cluster was recovered on node {peer} without this node, whose data is outdated: stop this node, and "
-            "empty its data directory before it joins again"
+            f"the cluster was recovered on node {peer} without this node. If the old cluster never lost its quorum, "
+            f"stop node {peer}, and empty its data directory before it joins again. Otherwise, do that to this node, "
+            "whose data is outdated"
         )
     return causes
 

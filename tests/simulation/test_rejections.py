@@ -210,6 +210,59 @@ async def test_survivors_ignore_lost_nodes_that_they_never_knew(tmp_path, surviv
         assert not any(servers.nodes[name].raft_status.removed for name in survivors)
 
 
+async def add_voter(servers, name):
+    leader = servers.nodes[await servers.leader()]
+    count = len(leader.raft_status.configuration.voters)
+    (node := servers.add_spare(name)).retries_join, node.token = False, leader.token
+    await node.start()
+    await node.write("sys/storage/raft/join", leader_api_addr=leader.url)
+    await servers.unseal(name)
+    await eventually(lambda: len(leader.raft_status.configuration.voters) > count, 60)
+
+
+@pytest.mark.slow
+async def test_a_survivor_that_is_listed_with_half_of_its_voters_ignores_an_unknown_leader(tmp_path):
+    """Nothing in its files distinguishes this from the needless recovery in the next test."""
+    async with three_servers(tmp_path) as servers:
+        a, b, _ = servers.nodes.values()
+        await add_voter(servers, "d")
+        members = [Server(name, address_of(a, name)) for name in "ab"]
+        for survivor, successor in ((a, "x"), (b, "y")):
+            await survivor.stop()
+            await add_voter(servers, successor)
+        for name in "cdxy":
+            await servers.nodes[name].stop()
+        for node in (a, b):
+            await asyncio.to_thread(force, node.home / "data", members)
+            await servers.start(node.name)
+        await servers.nodes[await servers.leader()].write("sys/mounts/new", type="kv")
+        for node in (a, b):
+            await node.stop()
+
+        for name in "cdxy":
+            await servers.start(name)
+        while (leader := await servers.leader()) != "y" or servers.nodes["y"].raft_status.term < 10:
+            await servers.nodes[leader].request("POST", "sys/step-down")
+            await asyncio.sleep(1)
+        for name in "ab":
+            await servers.start(name)
+        await asyncio.sleep(20)
+        await a.write("new/secret", value="1")
+
+
+async def test_a_node_that_a_needless_recovery_has_cut_off_is_told_to_join_again(tmp_path):
+    async with three_servers(tmp_path) as servers:
+        a, b, _ = servers.nodes.values()
+        await add_voter(servers, "d")
+        await a.write("sys/mounts/old", type="kv")
+        await eventually(lambda: b.raft_status.last_index == a.raft_status.last_index)
+        await b.stop()
+        await asyncio.to_thread(force, b.home / "data", [Server(name, address_of(a, name)) for name in "ab"])
+        await servers.start("b")
+        await eventually(lambda: "the recovery has cut this node off from it: stop this node" in b.log, 60)
+        await a.write("sys/mounts/kv", type="kv")
+
+
 @pytest.mark.slow
 async def test_a_regrown_cluster_restarts_while_the_lost_nodes_run(tmp_path):
     async with three_servers(tmp_path) as servers:
