@@ -65,7 +65,7 @@ class MemberReports:
                 fields = await cluster.fetch_json(server, HELLO, _FETCH_TIMEOUT_SECONDS)
                 key = bytes.fromhex(fields[HANDOVER_FIELD])
                 self._reports[server.id] = _Report(key, fields[SEALED_FIELD], fields[DISK_ID_FIELD])
-                self._known_disks[server.id] = tuple(fields.get(KNOWN_DISKS_FIELD, ()))
+                self._known_disks[server.id] = tuple(fields[KNOWN_DISKS_FIELD])
                 responded.add(server.id)
 
         await asyncio.gather(*[fetch_one(server) for server in self._others if server.id in nodes])
@@ -81,7 +81,7 @@ class MemberReports:
         with suppress(OSError, ValueError, KeyError):
             fields = await self._cluster.fetch_json(server, HELLO, _FETCH_TIMEOUT_SECONDS)
             if server.accepts_disk(fields[DISK_ID_FIELD]):
-                return Greeting(fields["cluster_addr"].removeprefix("https://"), fields.get(INSTANCE_FIELD, ""))
+                return Greeting(fields["cluster_addr"].removeprefix("https://"), fields[INSTANCE_FIELD])
         return None
 
     @property

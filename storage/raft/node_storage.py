@@ -8,7 +8,6 @@ import os
 import sqlite3
 import struct
 from collections.abc import Awaitable, Callable, Collection
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -243,13 +242,9 @@ class NodeStorage:
             node_id = marker.read_text(errors="replace").partition(_NODE_ID_LABEL)[2].strip()
         except OSError:
             return exists(marker)
-        if node_id in ("", self._node_id):  # 0.8.0 names no ID
-            return True
-        # The cluster also rejects a mistyped node_id, which says nothing about the correct one. After a downgrade,
-        # release 0.8.0 would apply the marker to any ID.
-        with suppress(OSError):
-            marker.unlink()
-        return False
+        # The cluster also rejects a mistyped node_id, which says nothing about the correct one. A marker that release
+        # 0.8.0 or earlier has written names no ID.
+        return node_id in ("", self._node_id)
 
     async def mark_removed(self, index: int) -> None:
         """Record the removal on disk, so that it is known after a restart."""

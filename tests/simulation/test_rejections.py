@@ -22,13 +22,11 @@ def problems_of(node):
     return " ".join(f"{problem.cause}. {problem.advice}" for problem in node.problems.current())
 
 
-async def start_copy(servers, name, *, sends_instance_id=True):
+async def start_copy(servers, name):
     copy = servers.add_spare("copy")
     await asyncio.to_thread(shutil.copytree, servers.nodes[name].home / "data", copy.home / "data")
     copy.name = name
     await copy.start()
-    if not sends_instance_id:
-        copy._process.ha.store.transport.instance_id = ""
     await servers.unseal("copy")
     return copy
 
@@ -37,12 +35,11 @@ def address_of(node, name):
     return node.raft_status.configuration.find(name).address
 
 
-@pytest.mark.parametrize("sends_instance_id", [True, False], ids=["current release", "0.8.0"])
-async def test_a_copy_is_rejected_and_reported_until_it_stops(tmp_path, sends_instance_id):
+async def test_a_copy_is_rejected_and_reported_until_it_stops(tmp_path):
     async with three_servers(tmp_path) as servers:
         a, b, c = servers.nodes.values()
         address = address_of(a, "c")
-        copy = await start_copy(servers, "c", sends_instance_id=sends_instance_id)
+        copy = await start_copy(servers, "c")
         await b.stop()
         index = copy.raft_status.last_index
         for number in range(5):

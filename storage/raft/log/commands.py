@@ -60,7 +60,7 @@ def encode_configuration(configuration: Configuration) -> bytes:
     servers: list[list[object]] = []
     for server in configuration.servers:
         later: dict[str, object] = {"disk_id?": server.disk_id} if server.disk_id else {}
-        if configuration.dropped_disks and not servers:  # Only a member can have fields that release 0.8.0 ignores.
+        if configuration.dropped_disks and not servers:  # the stored format has no place for them outside a member
             later[_DROPPED_DISKS] = configuration.dropped_disks
         servers.append([server.id, server.address, server.voter, *([later] if later else [])])
     return bytes([EntryKind.CONFIGURATION]) + bytes(msgpack.packb(servers))

@@ -15,7 +15,6 @@ from . import messages
 from .messages import AppendEntries, Frame
 
 MAX_MESSAGE_BYTES = 64 << 20
-_LATER_FIELDS = {"instance_id": ""}  # with the values that stand for them if the previous release omits them
 
 
 class MalformedMessage(ValueError):
@@ -47,7 +46,7 @@ class _WireFormat:
         is a negative integer."""
         values: list[Any] = []
         for wire_name, field_type in self._fields:
-            value: Any = wire_map.get(wire_name, _LATER_FIELDS.get(wire_name))
+            value: Any = wire_map.get(wire_name)
             if type(value) is not field_type or (field_type is int and value < 0):
                 raise MalformedMessage(f"invalid field {wire_name} in {self.wire_type}")
             values.append(_decode_entries(value) if field_type is list else value)

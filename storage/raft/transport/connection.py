@@ -147,19 +147,17 @@ class PeerConnection(asyncio.Protocol):
         return self._transport is not None and not self._is_rejected
 
     def accept(self) -> None:
-        """Register the connection, and deliver the messages that have waited for that. Idempotent."""
+        """Greet the peer if it has dialed, and register the connection. Idempotent."""
         if self.is_open and not self.accepted.done():
             self.accepted.set_result(None)
             if not self._has_greeted:
                 self._greet()
             self._owner.register(self)
-            self._loop.call_soon(self._decode_frames)
 
-    def reject(self, rejection: Rejection | None) -> None:
-        """Close the connection after the peer has been sent the reason, if there is one."""
+    def reject(self, rejection: Rejection) -> None:
+        """Close the connection after the peer has been sent the reason."""
         if self._transport is not None and self.is_open:
-            if rejection is not None:
-                self.send(encode(rejection))
+            self.send(encode(rejection))
             self._is_rejected = True
             self._transport.close()
             self._owner.unregister(self)
@@ -170,13 +168,11 @@ class PeerConnection(asyncio.Protocol):
         self._decode_frames()
 
     def _decode_frames(self) -> None:
-        """Pass the messages of all complete frames to the receiver, unless the greeting still has to be judged. A
-        malformed or oversized frame closes the connection."""
+        """Pass the messages of all complete frames to the receiver. A malformed or oversized frame closes the
+        connection."""
         buffer, offset = self._buffer, 0
         try:
-            while len(buffer) - offset >= _LENGTH_PREFIX_BYTES:
-                if not self.is_open or (self.greeting is not None and not self.peer):
-                    break
+            while self.is_open and len(buffer) - offset >= _LENGTH_PREFIX_BYTES:
                 length = int.from_bytes(buffer[offset : offset + _LENGTH_PREFIX_BYTES], "big")
                 if length > MAX_MESSAGE_BYTES:
                     raise MalformedMessage(f"the message is too large: {length} bytes")
@@ -207,7 +203,7 @@ class PeerConnection(asyncio.Protocol):
         elif isinstance(frame, Rejection):
             self._owner.on_rejection(self.identity[0], frame)
         elif frame is not None and not self.peer:
-            raise MalformedMessage("a message has arrived before the greeting")
+            raise MalformedMessage("a message has arrived before the greetings were exchanged")
         elif frame is not None and self.identity not in self._owner.dropped_disks:
             if is_on_replication_stream(frame):
                 self._owner.incoming_streams[self.peer] = self
@@ -215,16 +211,12 @@ class PeerConnection(asyncio.Protocol):
 
     def _accept_claim(self, disk_id: str) -> None:
         """A claim holds only for this connection, because the member's own disk may have the same certificate."""
+        if self.greeting:  # which was judged under the identity without the claim
+            raise MalformedMessage("a disk claim has arrived after the greeting")
         name = self._owner.name_of(self)
         self.identity = self.identity[0], self.identity[1] or disk_id
-        if self._owner.name_of(self) == name:
-            return
-        _log.warning("node %s has started on a replaced disk", name)
-        if self.peer:
-            # Release 0.8.0 claims its disk after the greeting. The connection stays open under its new name, so that
-            # the peer can learn that it was removed.
-            self._owner.unregister(self)
-            self._owner.register(self)
+        if self._owner.name_of(self) != name:
+            _log.warning("node %s has started on a replaced disk", name)
 
     def connection_lost(self, error: Exception | None) -> None:
         """Unregister the connection, and resolve ``lost``. Idempotent."""

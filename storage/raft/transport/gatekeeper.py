@@ -37,8 +37,7 @@ class GuardedTransport(Protocol):
 
 
 class Gatekeeper:
-    """Two greetings are from one process if they are equal. Release 0.8.0 has no instance ID, so only its advertised
-    address distinguishes it from its copy."""
+    """Two greetings are from one process if they are equal."""
 
     def __init__(self, transport: GuardedTransport) -> None:
         self._transport = transport

@@ -231,20 +231,20 @@ class Greeting:
     """Precedes all messages on a connection. ``address`` is the ``host:port`` that the sender advertises, if any."""
 
     address: str
-    instance_id: str = ""
-    """Random for each process. Release 0.8.0 sends none."""
+    instance_id: str
+    """Random for each process."""
 
 
 @record_class(frozen=True, slots=True)
 class Rejection:
-    """Tells the receiver why its messages are not accepted. Release 0.8.0 ignores it."""
+    """Tells the receiver why its messages are not accepted."""
 
     reason: str
 
 
 @record_class(frozen=True, slots=True)
 class DiskClaim:
-    """Accompanies the greeting. It counts only if the certificate has no disk ID, as in a ``peer.json`` from 0.7.0."""
+    """Precedes the greeting. It counts only if the certificate has no disk ID, as in a ``peer.json`` from 0.7.0."""
 
     disk_id: str
 

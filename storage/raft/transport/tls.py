@@ -243,16 +243,14 @@ class TlsTransport:
         while self.started:
             connections = self._connections.get(peer, ())
             if connections:
-                newest = connections[-1]
-                lost = newest.lost
+                lost = connections[-1].lost
                 # Back off from a peer that closes each connection immediately.
                 await asyncio.sleep(_BACKOFF.delay(1))
                 if lost.done():
                     await asyncio.sleep(_BACKOFF.delay(attempt))
                     attempt += 1
                     continue
-                # A claim may have shown it to be another disk's. See ``_connect``.
-                if len(connections) >= _CONNECTIONS_PER_PEER or (newest.peer != peer and not newest.is_inbound):
+                if len(connections) >= _CONNECTIONS_PER_PEER:
                     attempt = 1
                     await asyncio.wait([lost])
                     continue

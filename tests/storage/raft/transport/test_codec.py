@@ -97,9 +97,6 @@ def test_the_wire_format_does_not_change(message, on_wire):
 def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
     for field in on_wire:
         without_field = {key: value for key, value in on_wire.items() if key != field}
-        if field == "instance_id":  # release 0.8.0 sends none
-            assert decode(msgpack.packb(without_field)) == messages.Greeting(message.address)
-            continue
         for malformed in (without_field, on_wire | {field: -1}, on_wire | {field: {}}):
             with pytest.raises(MalformedMessage):
                 decode(msgpack.packb(malformed))

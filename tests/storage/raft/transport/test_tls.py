@@ -16,8 +16,15 @@ import pytest
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
-from caveau.storage.raft.transport.connection import ALPN, PeerConnection, node_id_of
-from caveau.storage.raft.transport.messages import AppendEntries, AppendEntriesResponse, Greeting, Message, TimeoutNow
+from caveau.storage.raft.transport.connection import ALPN, node_id_of
+from caveau.storage.raft.transport.messages import (
+    AppendEntries,
+    AppendEntriesResponse,
+    DiskClaim,
+    Greeting,
+    Message,
+    TimeoutNow,
+)
 from caveau.storage.raft.transport.tls import TlsTransport
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.silent_peers import host_with_silent_first_address
@@ -191,7 +198,7 @@ async def test_a_client_without_a_cluster_certificate_is_rejected(node: Node, el
         (MAX_MESSAGE_BYTES + 1).to_bytes(4, "big"),
         (3).to_bytes(4, "big") + b"abc",
         b"GET / HTTP/1.1\r\n\r\n" * 1000,
-        frame(Greeting("host:1\nforged log line")),
+        frame(Greeting("host:1\nforged log line", "0b")),
         frame(MESSAGE),
     ],
     ids=["too long", "no message", "another protocol", "bad address", "no greeting"],
@@ -203,6 +210,15 @@ async def test_a_malformed_frame_closes_the_connection(ca: CertificateAuthority,
         assert await send_raw(node, client, data) == b""
     assert not node.receiver.messages
     await eventually(lambda: not node.receiver.peers)
+
+
+async def test_a_disk_claim_after_the_greeting_closes_the_connection(ca: CertificateAuthority, node: Node) -> None:
+    client, _ = await asyncio.to_thread(ca.contexts, "b")
+    client.set_alpn_protocols([ALPN])
+    with suppress(ConnectionError):
+        await send_raw(node, client, frame(Greeting("", "0b")) + frame(DiskClaim("0a")) + frame(MESSAGE))
+    await eventually(lambda: node.receiver.changes == [True, False])
+    assert not node.receiver.messages
 
 
 async def test_a_rejected_certificate_is_logged_once(
@@ -238,7 +254,7 @@ async def test_a_fragmented_frame_is_reassembled(ca: CertificateAuthority, node:
     client, _ = await asyncio.to_thread(ca.contexts, "b")
     client.set_alpn_protocols([ALPN])
     _, writer = await asyncio.open_connection("127.0.0.1", node.port, ssl=client, server_hostname="a")
-    for byte in frame(Greeting("")) + frame(MESSAGE) * 2:
+    for byte in frame(Greeting("", "0b")) + frame(MESSAGE) * 2:
         writer.write(bytes([byte]))
         await writer.drain()
     await eventually(lambda: node.receiver.messages == [("b", MESSAGE)] * 2)
@@ -302,7 +318,7 @@ async def test_a_later_connection_supersedes_those_that_the_peer_has_lost(ca, no
     for pause in (0, 0, seconds_later):
         await asyncio.sleep(pause)
         streams.append(await asyncio.open_connection("127.0.0.1", node.port, ssl=client, server_hostname="a"))
-        streams[-1][1].write(frame(Greeting("")))
+        streams[-1][1].write(frame(Greeting("", "0b")))
         await streams[-1][0].readexactly(len(frame(node.transport.greeting)))
     assert node.receiver.changes == changes
     node.transport.send("b", request := AppendEntries(1, 1, 0, [], 0, 0, 1.0, 0.5, 0.8))
@@ -320,25 +336,3 @@ async def test_a_part_of_a_large_message_gets_a_receipt(ca: CertificateAuthority
     await eventually(lambda: other.transport.count_receipts("a"))
     assert node.receiver.messages == other.receiver.messages == []
     await other.transport.close()
-
-
-async def test_a_member_is_dialed_again_while_its_replaced_disk_is_connected(ca, monkeypatch):
-    dialer, member, old = await start(ca, "b"), await start(ca, "c"), await start(ca, "c")
-    try:
-        member.transport.disk_id, old.transport.disk_id = "new", "old"
-        # The claim of release 0.8.0 arrives only after the dialer has taken that connection for the member's.
-        accept, loop = PeerConnection._accept_claim, asyncio.get_running_loop()
-        monkeypatch.setattr(
-            PeerConnection, "_accept_claim", lambda *arguments: loop.call_later(0.005, accept, *arguments)
-        )
-        dialer.transport.set_peers([Server("c", member.address, disk_id="new")])
-        # The old disk supersedes only established connections, which the dialer has stopped checking.
-        connections = dialer.transport._connections
-        await eventually(lambda: sum(each.opened_at < loop.time() - 0.5 for each in connections.get("c", ())) == 2)
-        for connection in connections["c"]:
-            connection.opened_at -= 60
-        old.transport.set_peers([Server("b", dialer.address)])
-        await eventually(lambda: False in member.receiver.changes and member.receiver.peers == {"b"})
-    finally:
-        for each in (dialer, member, old):
-            await each.transport.close()
