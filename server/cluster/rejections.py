@@ -32,9 +32,9 @@ def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[
             lost = connection.identity[0]
             causes[f"old data of {lost}"] = (
                 f"node {lost} at {connection.host} was left out when this cluster was recovered, and is ignored. "
-                "If the old cluster never lost its quorum, the recovery has cut this node off from it: stop this node, "
-                f"and empty its data directory before it joins again. Otherwise, do that to node {lost}, which may "
-                "serve outdated secrets"
+                "If the old cluster never lost its quorum, the recovery has cut this node off from it: copy any writes "
+                "that this node has accepted since, stop it, and empty its data directory before it joins again. "
+                f"Otherwise, stop and empty node {lost}, which may serve outdated secrets"
             )
     if peer := transport.gatekeeper.rejected_by(COPY):
         causes[node] = (
@@ -44,8 +44,8 @@ def rejection_problems(transport: TlsTransport, node: str, is_leader: Callable[[
     if peer := transport.gatekeeper.rejected_by(DROPPED):
         causes[node] = (
             f"the cluster was recovered on node {peer} without this node. If the old cluster never lost its quorum, "
-            f"stop node {peer}, and empty its data directory before it joins again. Otherwise, do that to this node, "
-            "whose data is outdated"
+            f"copy any writes that node {peer} has accepted since, stop it, and empty its data directory before it "
+            "joins again. Otherwise, stop and empty this node, whose data is outdated"
         )
     return causes
 

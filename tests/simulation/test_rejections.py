@@ -256,8 +256,26 @@ async def test_a_node_that_a_needless_recovery_has_cut_off_is_told_to_join_again
         await b.stop()
         await asyncio.to_thread(force, b.home / "data", [Server(name, address_of(a, name)) for name in "ab"])
         await servers.start("b")
-        await eventually(lambda: "the recovery has cut this node off from it: stop this node" in b.log, 60)
+        await eventually(lambda: "the recovery has cut this node off from it" in b.log, 60)
         await a.write("sys/mounts/kv", type="kv")
+
+
+async def test_both_sides_of_a_needless_recovery_warn_about_its_new_writes(tmp_path):
+    async with three_servers(tmp_path) as servers:
+        a, b, c = servers.nodes.values()
+        await add_voter(servers, "d")
+        await add_voter(servers, "e")
+        await eventually(lambda: b.raft_status.last_index == c.raft_status.last_index == a.raft_status.last_index)
+        members = [Server(name, address_of(a, name)) for name in "bc"]
+        for node in (b, c):
+            await node.stop()
+            await asyncio.to_thread(force, node.home / "data", members)
+        for name in "bc":
+            await servers.start(name)
+        await eventually(lambda: b.raft_status.leader, 60)
+        await b.write("sys/mounts/new", type="kv")
+        await a.write("sys/mounts/new", type="kv")  # the path is still free in the old cluster
+        await eventually(lambda: all("copy any writes" in node.log for node in (a, b)), 60)
 
 
 @pytest.mark.slow
