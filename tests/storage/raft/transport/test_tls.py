@@ -221,6 +221,27 @@ async def test_a_disk_claim_after_the_greeting_closes_the_connection(ca: Certifi
     assert not node.receiver.messages
 
 
+async def test_a_message_before_the_admission_closes_the_connection(ca: CertificateAuthority, node: Node) -> None:
+    node.transport.gatekeeper.probe = lambda _: asyncio.get_running_loop().create_future()
+    node.transport.set_peers([Server("b", f"127.0.0.1:{free_port()}")])
+    client, _ = await asyncio.to_thread(ca.contexts, "b")
+    client.set_alpn_protocols([ALPN])
+    with suppress(ConnectionError):
+        assert await send_raw(node, client, frame(Greeting("", "0b")) + frame(MESSAGE)) == b""
+    assert node.receiver.messages == node.receiver.changes == []
+
+
+async def test_the_first_messages_after_a_late_admission_arrive(ca: CertificateAuthority, node: Node) -> None:
+    other = await start(ca, "b")
+    node.transport.gatekeeper.probe = lambda _: asyncio.to_thread(lambda: other.transport.greeting)
+    node.transport.set_peers([Server("b", f"127.0.0.1:{free_port()}")])
+    node.receiver.on_connection_change = lambda peer, _: node.transport.send(peer, MESSAGE)
+    other.receiver.on_connection_change = lambda peer, _: other.transport.send(peer, MESSAGE)
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: (node.receiver.messages, other.receiver.messages) == ([("b", MESSAGE)], [("a", MESSAGE)]))
+    await other.transport.close()
+
+
 async def test_a_rejected_certificate_is_logged_once(
     node: Node, elsewhere: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
