@@ -64,9 +64,11 @@ class State:
             self.index, self.term = update.index, update.term
             if update.configuration:
                 self.configuration = self.copied_configuration = update.configuration
+        if not self.can_buffer(updates):
+            self.checkpoint()
 
     def can_buffer(self, updates: Sequence[Update]) -> bool:
-        return True
+        return all(update.configuration is None for update in updates)
 
     @property
     def table(self) -> State:

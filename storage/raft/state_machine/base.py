@@ -101,7 +101,12 @@ class StateMachine(Protocol):
         ...
 
     def apply(self, updates: Sequence[Update]) -> None:
-        """Apply the updates in order, each atomically, and advance ``index``."""
+        """Apply the updates in order, each atomically, and advance ``index``.
+
+        A new configuration is durable when this returns, because the log does not record which entries are committed.
+        After a power failure, a recovering peer would otherwise wait forever for a removed node (see ``log_recovery``).
+        It could also get a snapshot at ``INITIAL_INDEX``, which it cannot tell from its placeholder.
+        """
         ...
 
     def flush(self) -> int:

@@ -245,7 +245,7 @@ class SqliteStateMachine:
 
     def apply(self, updates: Sequence[Update]) -> None:
         """Apply updates in order: to the buffer if possible, otherwise to the file, with a checkpoint if a critical key
-        has changed. Raises StoreError."""
+        or the configuration has changed. Raises StoreError."""
         buffered = self.can_buffer(updates)
         if not buffered:
             self.flush()
@@ -256,7 +256,7 @@ class SqliteStateMachine:
                 self._apply_to_file(update)
             self.index, self.term = update.index, update.term
             self.configuration = update.configuration or self.configuration
-        if not (buffered or all(self._critical_keys.isdisjoint(update.rows) for update in updates)):
+        if any(update.configuration or not self._critical_keys.isdisjoint(update.rows) for update in updates):
             self.checkpoint()
         if not buffered and self.unseal_copy is not None:
             if any(update.restore for update in updates):

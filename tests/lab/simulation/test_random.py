@@ -34,6 +34,19 @@ at 2.28s for 0.01s: pause n5
 after 1.38s when any becomes candidate for 1s: power-cut all
 at 4s: end
 """
+POWER_CUT_AFTER_A_DEMOTION = """\
+at 0.42s: demote n3
+at 0.5s: corrupt-disk n2
+at 0.55s for 2s: power-cut all
+"""
+POWER_CUT_AFTER_A_REMOVAL = """\
+writers = 2 every 500ms
+stress = reordering
+at 0.1s for 4s: drop AppendEntries n1 -> n3
+at 0.42s: remove n3
+at 0.5s: corrupt-disk n2
+at 1.50s for 0.01s: power-cut all
+"""
 
 
 @pytest.mark.parametrize("seed", range(ROUNDS))
@@ -44,6 +57,15 @@ def test_random_experiments(seed):
 
 def test_a_node_is_killed_as_a_call_ends():
     assert simulate_run(parse_experiment(KILLED_AS_A_CALL_ENDS), 66025952).violations == []
+
+
+@pytest.mark.parametrize(
+    ("text", "seed"),
+    [(POWER_CUT_AFTER_A_DEMOTION, 64035376), (POWER_CUT_AFTER_A_REMOVAL, 64034645)],
+    ids=["demotion", "removal"],
+)
+def test_one_of_two_remaining_voters_is_repaired_after_a_power_cut(text, seed):
+    assert simulate_run(parse_experiment(text), seed).violations == []
 
 
 @pytest.mark.slow

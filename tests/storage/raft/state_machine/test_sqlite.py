@@ -12,6 +12,7 @@ import pytest
 from caveau.framework.errors import StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import TRUNCATE_STEP_BYTES
+from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.state_machine.base import to_updates
@@ -79,6 +80,17 @@ def test_a_critical_key_is_durable_as_soon_as_it_is_applied(machine: SqliteState
     write(machine, {CRITICAL_KEY: b"1"})
     after = after_a_crash(tmp_path)
     assert (after.index, get(after, "a"), get(after, CRITICAL_KEY)) == (3, b"1", b"1")
+    after.close()
+
+
+def test_a_configuration_survives_a_power_failure(machine: SqliteStateMachine, tmp_path: Path) -> None:
+    configuration = Configuration((Server("a", "a:8201"), Server("b", "b:8201")), 2)
+    machine.apply(to_updates([Entry(commands.encode_configuration(configuration), 2, 1)]))
+    # Only a checkpoint syncs SQLite's WAL, so a power failure can lose everything that is not in the main file yet.
+    shutil.copytree(tmp_path / "node", tmp_path / "after", ignore=shutil.ignore_patterns("*-wal", "*-shm"))
+    after = SqliteStateMachine(tmp_path / "after")
+    after.open()
+    assert (after.index, after.configuration) == (2, configuration)
     after.close()
 
 
