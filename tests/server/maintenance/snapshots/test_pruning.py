@@ -97,6 +97,31 @@ async def test_boots_with_a_wrong_clock_erase_no_history(home, error):
     assert (earlier, new > home.history[-1]) == (home.history[1:], True)
 
 
+async def _unreachable(*arguments, **options):
+    raise StoreError("the network is down")
+
+
+@pytest.mark.parametrize("error", [-1000 * DAY, 1000 * DAY])
+async def test_a_snapshot_that_fails_with_a_wrong_clock_is_made_up_for_by_a_latest_one(home, monkeypatch, error):
+    with monkeypatch.context() as patch:
+        patch.setattr(LocalDirectory, "put", _unreachable)
+        await home.reboot(clock_error=error)
+        home.server.clock.step(-error)
+        await home.run(60)
+        assert "storage_backup" in home.problems()
+    assert (await home.run(3600), home.problems()) == (home.history, [])
+    assert (await status(home.server))["latest_snapshot_file"] in await files(home.directory)
+
+
+async def test_a_requested_snapshot_that_fails_is_retried_although_the_interval_has_one(home, monkeypatch):
+    with monkeypatch.context() as patch:
+        patch.setattr(LocalDirectory, "put", _unreachable)
+        home.server.clock.advance(60)
+        await configure(home.server, retain=4)
+        assert await home.run() == home.history
+    assert len(await home.run(3600)) == 4
+
+
 async def test_a_jump_makes_a_snapshot_due_if_that_of_the_interval_is_gone(home):
     await home.reboot(clock_error=-1000 * DAY)
     await asyncio.to_thread((home.directory / home.history[-1]).unlink)
