@@ -14,7 +14,9 @@ SOON_SECONDS = 660
 """A seal's new key is noticed within ten minutes."""
 DAY_SECONDS = 86400
 """The interval of every schedule."""
-_RECOVERY_SECONDS = 3600 + SOON_SECONDS  # until a failed snapshot has been retried
+RETRY_SECONDS = 3600
+"""The longest pause before a failed snapshot is retried."""
+_RECOVERY_SECONDS = RETRY_SECONDS + SOON_SECONDS  # until a failed snapshot has been retried
 
 
 def is_regular(file):
@@ -117,6 +119,11 @@ async def check_destinations(world):
             world.require(newest.secrets == data.secrets, "the latest snapshot lacks a write", name)
             revived = [token for token, is_valid in data.tokens.items() if not is_valid and newest.tokens.get(token)]
             world.require(not revived, "the latest snapshot lacks a revocation", name)
+
+
+async def is_every_schedule_failing(world):
+    failing = {problem["subject"] for problem in await world.node.problems() if problem["kind"] == "storage_backup"}
+    return world.data.schedules.keys() <= failing
 
 
 def has_alarm(problems):

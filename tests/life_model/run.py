@@ -101,14 +101,18 @@ class Run:
 
     def finish(self):
         """End the life with a restore by the documented route."""
+        life = json.dumps(self.sequence)  # without the following steps, which a replay adds again
         self.perform({"do": "respond"})
         if self.world.data.schedules.keys() <= {"stick"}:  # which may be unplugged
             self.perform({"do": "schedule", "name": "nas"})
         self.perform({"do": "dismiss_problems"})
+        if not self._is_over and self._run(rules.is_every_schedule_failing(self.world)):
+            # The cause, such as paused pruning with little space, may have ended only with the dismissal.
+            self.perform({"do": "wait", "seconds": rules.RETRY_SECONDS})
         recoveries = self.world.recoveries
         self.perform({"do": "lose_data", "position": len(self.sequence)})
         if not self._is_over and self.world.recoveries == recoveries:
-            self.violations["no backup"] = f"no backup is left to restore\n{json.dumps(self.sequence)}"
+            self.violations["no backup"] = f"no backup is left to restore\n{life}"
 
 
 def replay(sequence, transit_address):

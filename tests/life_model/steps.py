@@ -61,9 +61,11 @@ async def remove_machine(world):
 
 
 @step(days=(1, 1, 2, 3))
-async def wait(world, days):
+async def wait(world, days=0, seconds=0):
     for _ in range(days):
         await rules.pass_time(world, rules.DAY_SECONDS)
+    if seconds:
+        await rules.pass_time(world, seconds)
 
 
 @step(name=DESTINATIONS, retain=(0, 1, 1, 2, 2, 3), keep_latest=_FLAG, names_mount_point=_FLAG)

@@ -59,6 +59,14 @@ LIVES = {
     "a machine boots with a wrong clock": [
         {"storage": "raft", "seal": "static"}, schedule("nas", 3), DAY, DAY, "write", "boot_with_wrong_clock", DAY,
     ],
+    "a snapshot fails while the clock is wrong": [
+        {"storage": "file", "seal": "static", "limits_space": True},
+        schedule("nas", 2), DAY, "restore", "boot_with_wrong_clock",
+    ],
+    "outdated data fills a disk with little space": [
+        {"storage": "file", "seal": "static", "limits_space": True},
+        schedule("nas"), "copy_data", DAY, "start_on_old_copy", {"do": "wait", "days": 4},
+    ],
     "a snapshot from before a higher retain is restored": [
         {"storage": "file", "seal": "static"}, schedule("nas"), "raise_retain", "restore", DAY,
     ],
