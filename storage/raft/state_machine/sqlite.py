@@ -105,6 +105,9 @@ class SqliteStateMachine:
                 state_paths = [self._generation_path(1)]
                 state_file.rename_durably(partial_path, state_paths[0])
             self._switch_to(int(state_paths[-1].stem.removeprefix("state-"), 16))
+            if self.has_crashed:
+                # The crash may have interrupted the checkpoint in ``apply``, and those entries are not applied again.
+                sync_path(wal_path(state_paths[-1]))
             self._remove_old_generations()
             self._remove_staged(self._staged)
             self.copies_allowed.set()

@@ -94,6 +94,21 @@ def test_a_configuration_survives_a_power_failure(machine: SqliteStateMachine, t
     after.close()
 
 
+def test_a_restart_syncs_what_a_crashed_process_had_applied(
+    machine: SqliteStateMachine, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    configuration = Configuration((Server("a", "a:8201"), Server("b", "b:8201")), 2)
+    monkeypatch.setattr(machine, "checkpoint", lambda: None)  # the process is killed first
+    machine.apply(to_updates([Entry(commands.encode_configuration(configuration), 2, 1)]))
+    synced: list[Path] = []
+    monkeypatch.setattr("caveau.storage.raft.state_machine.sqlite.sync_path", synced.append)
+    after = after_a_crash(tmp_path)
+    (wal,) = tmp_path.glob("after/state-*-wal")
+    assert after.configuration == configuration
+    assert wal in synced
+    after.close()
+
+
 def test_rows_stay_buffered_after_a_failed_flush(machine: SqliteStateMachine, monkeypatch: pytest.MonkeyPatch) -> None:
     def full(*_: object) -> None:
         raise sqlite3.OperationalError("no room")
