@@ -121,9 +121,12 @@ async def check_destinations(world):
             world.require(not revived, "the latest snapshot lacks a revocation", name)
 
 
+async def failing_schedules(world):
+    return {problem["subject"] for problem in await world.node.problems() if problem["kind"] == "storage_backup"}
+
+
 async def is_every_schedule_failing(world):
-    failing = {problem["subject"] for problem in await world.node.problems() if problem["kind"] == "storage_backup"}
-    return world.data.schedules.keys() <= failing
+    return world.data.schedules.keys() <= await failing_schedules(world)
 
 
 def has_alarm(problems):

@@ -182,6 +182,7 @@ async def boot_with_wrong_clock(world, times=2):
         world.step_clock(-_YEARS_SECONDS)
         await world.restart()
         await rules.pass_time(world, 60)
+        unaffected = {*unaffected} - await rules.failing_schedules(world)  # a retry is always a regular snapshot
         world.step_clock(_YEARS_SECONDS)
         await rules.pass_time(world, 60)
     await rules.pass_time(world, 3600)  # until the time is trusted

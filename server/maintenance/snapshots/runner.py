@@ -148,20 +148,17 @@ class Runner:
         """Continue from the regular snapshot of the current interval, if only a jump of the clock has made one due.
 
         Otherwise, each boot with a wrong clock would add a snapshot, which displaces that of an earlier day.
+        A failed snapshot is always retried: it may have been requested, or have left a damaged upload in this interval.
         """
         status, now = self.status, self._clock.time()
-        is_requested = not status.errors and status.due != status.started + schedule.interval
-        if is_requested or status.incomplete or not (schedule.retain and status.is_due(now)):
+        is_on_schedule = status.due == status.started + schedule.interval and not (status.errors or status.incomplete)
+        if not (schedule.retain and is_on_schedule and status.is_due(now)):
             return
         current = {
             name
             for name in self._retention.of(schedule.name).files
             if 0 <= now - time_in_name(name) < schedule.interval and is_regular(name)
         }
-        # An attempt that failed after a current snapshot was probably requested, and needs a real retry. One that
-        # is dated before that snapshot, or in the future, was due only because the clock was wrong.
-        if status.errors and any(time_in_name(name) <= status.started <= now for name in current):
-            return
         with contextlib.suppress(CaveauError):  # the snapshot reports what is wrong with the destination
             destination = schedule.target()
             # A name is recorded before its file is stored, so the ledger alone does not prove that there is one.
@@ -170,9 +167,7 @@ class Runner:
             if name and await _is_intact(destination, name) and self.status is status:
                 time, url = time_in_name(name), destination.url(name)
                 status = replace(status, started=time, ended=time, good=time, due=time + schedule.interval, url=url)
-                # Unknown keys make a latest snapshot due, which reports a destination that is still failing.
-                error = "" if status.errors else status.error
-                await self._set_status(schedule, replace(status, keys=UNKNOWN_KEYS, error=error, errors=0))
+                await self._set_status(schedule, replace(status, keys=UNKNOWN_KEYS))
 
     async def _is_disk_missing(self, schedule: Schedule) -> bool:
         mount_point = schedule.options.get("local_mount_point") or self._retention.mount_point(schedule.name)

@@ -7,8 +7,9 @@ from caveau.framework.errors import StoreError
 from caveau.server.clock.server_clock import ServerClock
 from caveau.server.maintenance.snapshots.target import LocalDirectory
 
+from .bucket import serving_bucket
 from .snapshotting import in_chunks, on_disk, restore, save
-from .test_schedule import ADVICE, PATH, configure, files, local, status, take_due_snapshots
+from .test_schedule import ADVICE, PATH, configure, files, in_bucket, local, status, take_due_snapshots
 
 pytestmark = pytest.mark.heavy
 
@@ -97,29 +98,37 @@ async def test_boots_with_a_wrong_clock_erase_no_history(home, error):
     assert (earlier, new > home.history[-1]) == (home.history[1:], True)
 
 
-async def _unreachable(*arguments, **options):
-    raise StoreError("the network is down")
+async def test_a_requested_snapshot_that_fails_is_retried_after_a_boot_with_a_wrong_clock(home, monkeypatch):
+    async def fail(*arguments, **options):
+        raise StoreError("the network is down")
 
-
-@pytest.mark.parametrize("error", [-1000 * DAY, 1000 * DAY])
-async def test_a_snapshot_that_fails_with_a_wrong_clock_is_made_up_for_by_a_latest_one(home, monkeypatch, error):
     with monkeypatch.context() as patch:
-        patch.setattr(LocalDirectory, "put", _unreachable)
-        await home.reboot(clock_error=error)
-        home.server.clock.step(-error)
-        await home.run(60)
-        assert "storage_backup" in home.problems()
-    assert (await home.run(3600), home.problems()) == (home.history, [])
-    assert (await status(home.server))["latest_snapshot_file"] in await files(home.directory)
-
-
-async def test_a_requested_snapshot_that_fails_is_retried_although_the_interval_has_one(home, monkeypatch):
-    with monkeypatch.context() as patch:
-        patch.setattr(LocalDirectory, "put", _unreachable)
+        patch.setattr(LocalDirectory, "put", fail)
         home.server.clock.advance(60)
         await configure(home.server, retain=4)
-        assert await home.run() == home.history
+        await home.reboot(clock_error=-1000 * DAY)
+        home.server.clock.step(1000 * DAY)
+        assert await home.run(60) == home.history
     assert len(await home.run(3600)) == 4
+
+
+async def test_a_damaged_upload_replaces_no_snapshot_after_a_boot_with_a_wrong_clock(tmp_path):
+    class Truncating(dict):
+        def __setitem__(self, key, content):
+            super().__setitem__(key, content[:-100])
+
+    async with on_disk("sqlite", tmp_path / "data", notices_jumps=True) as server, serving_bucket() as bucket:
+        home = Home(server, tmp_path)
+        await configure(server, **in_bucket(bucket, interval=DAY, retain=1, keep_latest=False))
+        await home.run()
+        good, bucket.objects = {*bucket.objects}, Truncating(bucket.objects)
+        await home.run(DAY)
+        bucket.full = True
+        await home.reboot(off=60, clock_error=-1000 * DAY)
+        server.clock.step(1000 * DAY)
+        for seconds in (60, 3600, DAY):
+            await home.run(seconds)
+        assert good < {*bucket.objects}
 
 
 async def test_a_jump_makes_a_snapshot_due_if_that_of_the_interval_is_gone(home):
