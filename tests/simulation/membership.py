@@ -97,9 +97,12 @@ class MembershipSearch:
 
     # Requests
 
-    def _any_unsealed(self) -> Node:
+    def _usable_nodes(self) -> list[Node]:
         given_up = {disk.home for disks in self._disks.values() for disk in disks if disk.is_given_up}
-        usable = [node for node in self._nodes if node.home not in given_up]
+        return [node for node in self._nodes if node.home not in given_up]
+
+    def _any_unsealed(self) -> Node:
+        usable = self._usable_nodes()
         return self._rng.choice([node for node in usable if node.is_unsealed] or usable or [self._copy])
 
     async def _send(self, node: Node | None, path: str, method: str = "POST", **body: Any) -> Any:
@@ -117,9 +120,9 @@ class MembershipSearch:
             self._note(f"    {path} on {node.name}: {status} {'' if 200 <= status < 300 else response}")
         return {"status": status} | (response.get("data") or response) if 200 <= status < 300 else None
 
-    async def _write(self) -> bool:
+    async def _write(self, node: Node | None = None) -> bool:
         name, sent_at = f"write-{next(self._numbers):05}", _now()
-        if await self._send(None, f"kv/{name}", v="1"):
+        if await self._send(node, f"kv/{name}", v="1"):
             self._sent_at[name] = sent_at
         return name in self._sent_at
 
@@ -347,8 +350,11 @@ class MembershipSearch:
                 is_needed = _now() > began + _OUTAGE_SECONDS and not self._sees_unsealed_majority(node)
                 if is_needed or node not in self._awaiting_key_holder:
                     await self._unseal(node)
-            if await self._write() and (listing := await self._send(None, "kv", "LIST")):
-                return set(listing["keys"])
+            # An unsealed node may be unable to serve, for example if it has missed a lockdown, so try them all.
+            usable = self._usable_nodes()
+            for node in self._rng.sample(usable, len(usable)):
+                if node.is_unsealed and await self._write(node) and (listing := await self._send(node, "kv", "LIST")):
+                    return set(listing["keys"])
             await asyncio.sleep(1)
         for node in self._nodes:
             self._note(f"{node.raft_status}\n{node.log[-2000:]}")
