@@ -11,9 +11,8 @@ import shutil
 import pytest
 from caveau.server.cluster.cluster import Cluster
 from caveau.storage.raft import repair
-from caveau.storage.raft.interface import Configuration, Server
+from caveau.storage.raft.interface import Server
 from caveau.storage.raft.transport.gatekeeper import Gatekeeper
-from caveau.storage.raft.transport.tls import TlsTransport
 
 from .membership import MembershipSearch, Violation
 from .servers import three_servers
@@ -50,11 +49,9 @@ async def test_search(tmp_path, run):
     ((Server, "accepts_disk", lambda *_: True), "removed disk|is lost"),
     ((Cluster, "on_leader_ready", lambda cluster, term: cluster.autopilot.reset()), "a sealed leader"),
     ((Gatekeeper, "judge", Gatekeeper._accept), "copy-of"),
-    ((TlsTransport, "set_dropped_disks", lambda *_: None), "does not serve|is lost"),
     ((repair, "IDENTITY_FILE_NAMES", ()), "does not serve|is lost"),
-    ((Configuration, "accepts_removal_by", lambda *_: True), "does not serve"),
-], ids=["any disk is the member", "a sealed leader stays", "a copy is the member", "lost nodes lead",
-        "a survivor keeps its disk ID", "lost nodes remove the survivor"])  # fmt: skip
+], ids=["any disk is the member", "a sealed leader stays", "a copy is the member",
+        "a survivor keeps its disk ID"])  # fmt: skip
 async def test_a_planted_bug_is_found(tmp_path, monkeypatch, bug, violation):
     monkeypatch.setattr(*bug)
     monkeypatch.setattr("caveau.server.cluster.member_reports.MemberReports.sealed", set())

@@ -17,12 +17,14 @@ from caveau.storage.raft.interface import Server
 from caveau.storage.raft.log.wal import Entry
 from caveau.storage.raft.transport.codec import MAX_MESSAGE_BYTES, encode
 from caveau.storage.raft.transport.connection import ALPN, node_id_of
+from caveau.storage.raft.transport.gatekeeper import COPY
 from caveau.storage.raft.transport.messages import (
     AppendEntries,
     AppendEntriesResponse,
     DiskClaim,
     Greeting,
     Message,
+    Rejection,
     TimeoutNow,
 )
 from caveau.storage.raft.transport.tls import TlsTransport
@@ -101,6 +103,21 @@ async def test_one_connection_carries_messages_in_both_directions(ca: Certificat
     assert other.receiver.messages == [("a", TimeoutNow(term=2))]
     await other.transport.close()
     await eventually(lambda: not node.receiver.peers)
+
+
+@pytest.mark.parametrize(("disk_id", "received"), [("1" * 16, []), ("2" * 16, [MESSAGE])], ids=["dropped", "new"])
+async def test_messages_from_a_dropped_disk_are_discarded(ca, node: Node, disk_id, received) -> None:
+    node.transport.set_dropped_disks([("b", "1" * 16)])
+    other = await start(ca, "b")
+    other.transport.disk_id = disk_id
+    other.transport.set_peers([Server("a", node.address)])
+    await eventually(lambda: other.receiver.peers == {"a"})
+    # A rejection is never discarded, so it shows that the message before it has arrived.
+    for message in (MESSAGE, Rejection(COPY)):
+        other.transport.connections_to("a")[0].send(encode(message))
+    await eventually(lambda: node.transport.gatekeeper.rejected_by(COPY))
+    await other.transport.close()
+    assert [message for _, message in node.receiver.messages] == received
 
 
 async def test_a_blocked_replication_stream_holds_up_no_other_message(ca: CertificateAuthority, node: Node) -> None:
