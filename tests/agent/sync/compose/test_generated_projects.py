@@ -110,7 +110,11 @@ def test_containers_are_as_the_owner_would_leave_them_or_untouched(host, number)
     if event in HARMFUL:  # Compose 2.26 recreates a service once more if it was recreated without its dependencies.
         return
     after = running(), _ids()
-    owner.compose("up", "-d", *(["--no-deps", *(before.keys() - {"db"})] if event == "stopped service" else []))
+    if event != "stopped service":
+        owner.compose("up", "-d")
+    elif replaced := [name for name, (id_, _) in _lifetimes().items() if name != "db" and id_ != before[name][0]]:
+        # With --no-deps, Compose 2.26 would also recreate a container that the owner has started with its dependency.
+        owner.compose("up", "-d", "--no-deps", *replaced)
     assert (running(), _ids()) == after
 
 
