@@ -53,6 +53,11 @@ LIVES = {
     "a restore on a disk with little space": [
         {"storage": "file", "seal": "static", "limits_space": True}, schedule("nas", 2), DAY, "restore", "restore", DAY,
     ],
+    "a disk is unplugged during a snapshot": [
+        {"storage": "file", "seal": "shamir"},
+        {"do": "schedule", "name": "stick", "keep_latest": True}, {"do": "hang", "name": "stick", "days": 3},
+        "write", "unplug_or_plug", "respond",
+    ],
     "a server is mostly off": [
         {"storage": "file", "seal": "static"}, schedule("nas"), schedule("s3", 2), "run_part_time",
     ],

@@ -16,6 +16,7 @@ import logging
 from collections.abc import Callable
 from dataclasses import replace
 from math import inf
+from pathlib import Path
 from time import perf_counter
 from typing import NamedTuple
 
@@ -300,6 +301,9 @@ class Runner:
             await retention.save(self._services.store, {})
             async with retention.restore_lock:  # a running restore writes back a ledger that may lack this name
                 pass
+            if isinstance(destination, LocalDirectory) and (mount_point := retention.mount_point(schedule.name)):
+                # The disk is checked again before the copy, because it can be unplugged while the snapshot is taken.
+                destination = replace(destination, mount_point=destination.mount_point or Path(mount_point))
             if isinstance(destination, LocalDirectory) and destination.max_bytes:
                 counted = await retention.counted_files(
                     schedule, destination, name, will_prune=not self._is_pruning_paused
