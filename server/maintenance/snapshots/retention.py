@@ -117,7 +117,7 @@ class Retention:
 
     def mount_point(self, name: str) -> str:
         """Return the remembered mount point. A cluster has none, because each node has its own disks."""
-        return self.of(name).mount_point if self._is_single() else ""
+        return self.of(name).mount_point if self._data and self._is_single() else ""
 
     def forget_mount_point(self, name: str) -> None:
         self.update(name, replace(self.of(name), mount_point=""))
