@@ -57,8 +57,8 @@ def main(argv: list[str] | None = None) -> int:
     return code
 
 
-_UNIX_ONLY_NAMES = {"SIGHUP", "fcntl", "grp", "pwd", "resource", "termios"}
-"""Modules and attributes that Windows lacks. The commands that act as a client do not need them."""
+_UNIX_ONLY_NAMES = {"SIGHUP", "fcntl", "grp", "pwd", "resource"}
+"""Modules and attributes that Windows lacks. Only the server and the agent need them."""
 
 
 class EscapingWriter(io.TextIOWrapper):

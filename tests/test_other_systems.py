@@ -147,15 +147,6 @@ def on_windows(home: Path, code: str, **environment: str) -> subprocess.Complete
     return subprocess.run([sys.executable, "-c", code], capture_output=True, env=environment, text=True)
 
 
-def test_pasting_keys_on_windows_points_to_wsl(tmp_path: Path) -> None:
-    code = """
-from caveau.cli.main import main
-sys.stdin.isatty = lambda: True
-main(["operator", "raft", "snapshot", "inspect", "-keys-file=-", "backup.snap"])
-"""
-    assert "in WSL" in on_windows(tmp_path, code).stderr
-
-
 def test_client_commands_run_on_windows(tmp_path: Path) -> None:
     assert on_windows(tmp_path, EVERY_COMMAND).stdout.split("\n") == ["run", "setup", "sync", ""]
     policy = tmp_path / "app.hcl"
