@@ -116,7 +116,6 @@ nav:
       - configuration.md
       - server-reference.md
       - backup-reference.md
-      - upgrading-reference.md
       - compatibility.md
       - advisories.md
       - benchmarks.md
@@ -127,6 +126,7 @@ nav:
   - Operations:
       - troubleshooting.md
       - upgrading.md
+      - changelog.md
       - backup.md
       - repair.md
       - cluster.md

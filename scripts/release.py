@@ -60,17 +60,27 @@ def build_files(source: Path, version: str, github: GitHub | None, image: str | 
     number = version.partition("+")[0]
     if github and image:
         add_destinations(source, number, github, image)
-        (target / "release-notes.md").write_text(release_notes(number, github, image))
+        (target / "release-notes.md").write_text(
+            release_notes(number, github, image) + changes_in(number, source / "CHANGELOG.md")
+        )
     build_packages(source, version, target)
     build_client(target / f"caveau-{number}-py3-none-any.whl", target / CLIENT_FILE)
     build_chart(source, number, github, image, target / f"caveau-{number}-chart.tgz")
     build_documentation(source, target / f"{target.name}-docs")
     contents = json.dumps(bill_of_materials(source, version), indent=2)
     (target / f"{target.name}.cdx.json").write_text(f"{contents}\n")
-    steps = "\n".join((source / "docs" / page).read_text() for page in ("upgrading.md", "upgrading-reference.md"))
+    steps = "\n".join((source / page).read_text() for page in ("docs/upgrading.md", "CHANGELOG.md"))
     (target / "upgrading.md").write_text(LINK.sub(r"\1", steps))
     shutil.copy(source / "requirements-server.lock", target)
     (target / "SHA256SUMS").write_text("".join(checksums(target)))
+
+
+def changes_in(number: str, changelog: Path) -> str:
+    """Return the changelog's section for the release ``number``. Raises ValueError if there is none."""
+    section = re.search(rf"^## {re.escape(number)} .*?(?=^## |\Z)", changelog.read_text(), re.MULTILINE | re.DOTALL)
+    if section is None:
+        raise ValueError(f"{changelog.name} has no section for {number}")
+    return "\n" + LINK.sub(r"\1", section[0])
 
 
 def add_destinations(source: Path, number: str, github: GitHub, image: str) -> None:

@@ -19,6 +19,7 @@ from site_reference import ReferencePage, api_pages, cli_pages
 ROOT = Path(__file__).resolve().parents[1]
 SITE_PATHS = {
     "README.md": "overview.md",
+    "CHANGELOG.md": "changelog.md",
     "SECURITY.md": "security.md",
     "CONTRIBUTING.md": "contributing.md",
     "benchmarks/README.md": "benchmarks.md",

@@ -285,6 +285,7 @@ def test_the_package_and_the_notes_name_the_destinations(release):
         metadata = archive.read(f"caveau-{RELEASE}.dist-info/METADATA").decode()
     assert "Project-URL: Documentation, https://some-owner.github.io/Caveau/\n" in metadata
     assert f"docker pull localhost:1/some-owner/caveau:{RELEASE}\n" in (release.files / "release-notes.md").read_text()
+    assert f"\n## {RELEASE} (" in (release.files / "release-notes.md").read_text()
 
 
 @pytest.mark.peer

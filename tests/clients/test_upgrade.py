@@ -1,4 +1,4 @@
-"""No client request is rejected during a rolling upgrade of a cluster, or while one node is rolled back."""
+"""No client request is rejected during a rolling upgrade of a cluster."""
 
 from __future__ import annotations
 
@@ -158,7 +158,7 @@ def background_load(cluster: UpgradeCluster) -> Iterator[None]:
     assert successes
 
 
-def test_no_request_fails_during_upgrade_and_rollback(tmp_path: Path) -> None:
+def test_no_request_fails_during_a_rolling_upgrade(tmp_path: Path) -> None:
     released = command(NEWEST)
     cluster = UpgradeCluster(tmp_path / "cluster", released)
     try:
@@ -173,7 +173,6 @@ def test_no_request_fails_during_upgrade_and_rollback(tmp_path: Path) -> None:
             cluster.restart("a", CAVEAU)
             use_tokens(cluster, tokens)
             tokens |= create_tokens(cluster.client_for("a"))
-            cluster.restart("a", released)
             use_tokens(cluster, tokens)
     finally:
         for node in cluster.nodes.values():

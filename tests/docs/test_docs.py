@@ -30,7 +30,7 @@ BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
 NEED_OTHER_SERVERS = ("databases", "ldap", "leases", "leaving", "moving", "postgresql-cluster", "rabbitmq", "storage")
 END_TO_END = ("README", "agent", "audit", "cluster", "kv", "oidc", "pki", "seal", "server", "services", "transit")
 READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
-TEXTS = [*READMES, ROOT / "SECURITY.md", ROOT / "CONTRIBUTING.md", *PAGES]
+TEXTS = [*READMES, *(ROOT / f"{name}.md" for name in ("SECURITY", "CONTRIBUTING", "CHANGELOG")), *PAGES]
 
 
 def page_parameter(page):
@@ -106,15 +106,15 @@ def test_a_page_that_a_released_version_names_exists(name):
     assert (ROOT / "docs" / f"{name}.md").exists()
 
 
-def test_the_upgrade_guide_has_the_commit_of_each_release():
-    (row,) = re.findall(r"^\| Commit .*", (ROOT / "docs" / "upgrading.md").read_text(), re.M)
-    assert re.findall(r"`(\w+)`", row) == [*RELEASES][1:]
+def test_the_changelog_has_the_commit_of_each_release():
+    commits = re.findall(r"^## .* commit (\w+)\)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
+    assert commits[::-1] == [*RELEASES][1:]
 
 
-def test_only_the_upgrade_guide_mentions_earlier_releases():
+def test_only_the_pages_on_upgrades_mention_earlier_releases():
     mention = re.compile(r"\b(earlier|older|previous)\s+(releases?|versions?\s+of\s+Caveau)\b", re.I)
     pages = {page.name for page in (ROOT / "README.md", *PAGES) if mention.search(page.read_text())}
-    assert pages == {"upgrading.md", "upgrading-reference.md"}
+    assert pages == {"upgrading.md", "maintaining.md"}
 
 
 SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",

@@ -80,7 +80,7 @@ class Search:
             names = "schedule", *random.choices(_BEFORE_UPGRADE, k=4)
             setup["before_upgrade"] = [_choose(name, random) for name in names]
             if "rotate_root_key" in names or ("rekey" in names and setup["seal"] != "shamir"):
-                # As docs/upgrading-reference.md says, because 0.7.0 does not record when these keys were replaced.
+                # As CHANGELOG.md says, because 0.7.0 does not record when these keys were replaced.
                 setup["before_upgrade"].append({"do": "wait", "days": 1})
             self.counts["upgrades"] += 1
         return setup

@@ -2,7 +2,6 @@
 
 import asyncio
 import sqlite3
-import subprocess
 from contextlib import closing
 
 import pytest
@@ -15,7 +14,6 @@ from caveau.storage.repair.location import Location
 from caveau.storage.row_ids import use_random_ids
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.storage.repair.stores import overwrite, write_sqlite
-from caveau.tests.support.released import NEWEST, command
 
 pytestmark = pytest.mark.heavy
 
@@ -139,26 +137,3 @@ def test_a_store_whose_keys_cannot_be_read_stops_reusing_rows_too(write, caplog)
         use_random_ids(connection)
         assert connection.execute("INSERT INTO large (v) VALUES (?)", (NEW,)).lastrowid > 3
     assert "the next start tries again" in caplog.text
-
-
-@pytest.mark.slow
-def test_the_previous_release_opens_the_store_and_does_not_reuse_rows_either(tmp_path):
-    script = """
-import asyncio, sys
-from caveau.storage.repair.check import check_files
-from caveau.storage.sqlite import SqliteStore
-async def write(store):
-    await store.open()
-    await store.commit({"b": b"b" * 850})
-    await store.commit({"a": None})
-    await store.close()
-assert not check_files(SqliteStore(sys.argv[1]).file)
-asyncio.run(write(SqliteStore(sys.argv[2])))
-"""
-    intact, damaged = (asyncio.run(write_sqlite(tmp_path / name, [{"old": OLD}])) for name in ("intact", "damaged"))
-    before = (file := Location.find(damaged).database).read_bytes()
-    asyncio.run(write_sqlite(damaged, [{"a": A}]))
-    lose_value(file, before, A)
-    subprocess.run([*command(NEWEST)[:-2], "-c", script, intact, damaged], check=True)
-    asyncio.run(write_sqlite(damaged, [{"c": NEW}]))
-    assert entries(file) == {"old": OLD, "b": B, "c": NEW}

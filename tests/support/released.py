@@ -26,11 +26,12 @@ RELEASES = {
     "0a7b2df2": "0a7b2df20debb0ef23739877763eac904931c621",
     "13218764": "132187646a58e0ed49c003aba4f166205a5d562f",
     "6c2fd7e3": "6c2fd7e309ad17b586c26078cb505e72488e8a13",
+    "09e13a80": "09e13a80832f7b69055d0f12be240621f1b328ba",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES
 V0_2, V0_3, V0_4, V0_5, V0_6, V0_7 = "39766766", "39768ac1", "a2eddce7", "2f141d94", "57e5862c", "0a7b2df2"
-V0_8, V0_9 = "13218764", "6c2fd7e3"
+V0_8, V0_9, V0_10 = "13218764", "6c2fd7e3", "09e13a80"
 _CACHE = Path(__file__).parents[2] / ".pytest_cache" / "releases"
 
 

@@ -1,7 +1,7 @@
 """The only ways in which the current commit may be incompatible with a previous release.
 
 A change belongs here only if it closes a security hole or corrects a wrong result. That Vault behaves differently is
-not a reason. Describe each new change in docs/upgrading.md, and give it two tests in ``changes/``.
+not a reason. Describe each new change in CHANGELOG.md, and give it two tests next to its subject.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Earlier releases and the current commit take turns on one store, and no revoked certificate becomes valid."""
+"""Earlier releases and the current commit use one store in turn, and no revoked certificate becomes valid."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 from caveau.tests.engines.pki.external_ca import ExternalCa
 from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
-from caveau.tests.support.released import NEWEST, V0_3, command
+from caveau.tests.support.released import V0_3, command
 
 from .changes.comparison import Api
 from .changes.test_certificates import Pki
@@ -17,7 +17,7 @@ pytestmark = pytest.mark.heavy
 
 
 @pytest.mark.slow
-def test_revocations_survive_an_upgrade_and_a_downgrade(tmp_path):
+def test_revocations_survive_an_upgrade(tmp_path):
     secrets, ids = {}, {}
 
     @contextlib.contextmanager
@@ -46,7 +46,7 @@ def test_revocations_survive_an_upgrade_and_a_downgrade(tmp_path):
         pki.revoke(ca.sign(3, None))
         twin = pki.revoke(other.sign(3, b"other"))
         assert (pki.crl(renewed), pki.crl(parent)) == ({1, 2, 3}, {3, 9})
-    with running(command(NEWEST)) as pki:
+    with running(CAVEAU) as pki:
         leaves.append(pki.revoke(ca.sign(4, b"former")))
         assert pki.crl(former) == {1, 2, 3, 4}
         assert all(pki.ocsp_says_revoked(renewed, leaf) for leaf in leaves)

@@ -50,9 +50,9 @@ class MixedCluster(ServerCluster):
         return state_files != set(self._folder.glob(f"n{n}/**/state-*.sqlite3"))
 
 
-async def test_entries_and_snapshots_are_replicated_in_both_directions(tmp_path):
+async def test_entries_and_snapshots_are_replicated_during_an_upgrade(tmp_path):
     cluster = MixedCluster(3, RelayNetwork(3, Link(), ServerCluster.services, plain=True), tmp_path / "cluster")
-    cluster.command = previous = released.command(released.NEWEST)
+    cluster.command = released.command(released.NEWEST)
     acknowledged = set()
 
     async def keep_writing():
@@ -64,12 +64,12 @@ async def test_entries_and_snapshots_are_replicated_in_both_directions(tmp_path)
         await cluster.start()
         async with asyncio.TaskGroup() as group:
             writer = group.create_task(keep_writing())
-            for command in ([sys.executable, "-m", "caveau"], previous):
-                cluster.command, leader, written = command, await cluster.wait_for_leader(), len(acknowledged)
-                assert await cluster.replace((leader + 1) % 3, 22)
-                await cluster.replace((leader + 2) % 3, 0)
-                await cluster.replace(leader, 0)
-                assert len(acknowledged) > written
+            cluster.command = [sys.executable, "-m", "caveau"]
+            leader, written = await cluster.wait_for_leader(), len(acknowledged)
+            assert await cluster.replace((leader + 1) % 3, 22)
+            await cluster.replace((leader + 2) % 3, 0)
+            await cluster.replace(leader, 0)
+            assert len(acknowledged) > written
             writer.cancel()
         for n in range(3):
             assert acknowledged <= set((await cluster.request_with_retries(n, "LIST", "lab/k"))["data"]["keys"])
@@ -95,9 +95,9 @@ async def test_an_emptied_voter_with_the_previous_release_rejoins(tmp_path):
         await cluster.stop()
 
 
-async def test_a_disk_is_replaced_during_an_upgrade_and_the_cluster_goes_back_after_a_lockdown(tmp_path):
+async def test_a_disk_is_replaced_during_an_upgrade_and_the_cluster_restarts_after_a_lockdown(tmp_path):
     cluster = MixedCluster(3, RelayNetwork(3, Link(), ServerCluster.services, plain=True), tmp_path / "cluster")
-    cluster.command = previous = released.command(released.NEWEST)
+    cluster.command = released.command(released.NEWEST)
     data, current = tmp_path / "cluster/n2", [sys.executable, "-m", "caveau"]
 
     async def swap_disk(removed, inserted):
@@ -124,7 +124,6 @@ async def test_a_disk_is_replaced_during_an_upgrade_and_the_cluster_goes_back_af
         await eventually(lambda: all(s.disk_id for s in UnsealCopy.load(data / UNSEAL_COPY).configuration.servers))
         await swap_disk("new", "old")
         await eventually(is_removed, ignoring=TimeoutError)
-        cluster.command = previous
         await swap_disk("old", "new")
         await cluster.unseal(2)
         body = {"keys": [cluster.key], "secret_shares": 1, "secret_threshold": 1}

@@ -1,69 +1,15 @@
-"""Credentials keep working and stay revocable across an upgrade and a downgrade, which revives no revoked token."""
+"""Credentials keep working and stay revocable across an upgrade, which revives no revoked token."""
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
-import time
-
 import pytest
-from caveau.storage.sqlite import SqliteStore
-from caveau.tests.server.harness import Server
-from caveau.tests.server.identity.accounts import add_user, log_in
-from caveau.tests.server.identity.test_session_revocations import revoke_all, without_cleanup
-from caveau.tests.support.peers import server_at
 from caveau.tests.support.released import NEWEST, V0_4, parameter, python
 from caveau.tests.support.waiting import until
 
-from .changes.comparison import CURRENT, Api, Release
+from .changes.comparison import CURRENT, Release
 from .changes.installation import Installation
 from .changes.test_revocation import move_alias
 from .changes.test_webhooks import WATCH
-
-CONFIG = """
-storage "sqlite" { path = "$HOME/data" }
-listener "tcp" {
-  address     = "127.0.0.1:$PORT"
-  tls_disable = true
-}
-"""
-
-
-async def fill(path):
-    """Return the unseal key, the revoked tokens and the valid ones. The cleanup of the user "late" is unfinished."""
-    store = SqliteStore(path)
-    await store.open()
-    server, revoked, valid = Server(store), [], []
-    server.clock.advance(time.time() - server.clock.time())
-    await server.start()
-
-    async def log_in_twice(name):
-        for kind in ("service", "batch"):
-            await server.call("update", f"auth/userpass/users/{name}", {"token_type": kind})
-            yield await log_in(server, name)
-
-    for name, cleanup in (("done", contextlib.nullcontext()), ("late", without_cleanup())):
-        entity = await add_user(server, name)
-        revoked += [token async for token in log_in_twice(name)]
-        with cleanup:
-            await revoke_all(server, entity)
-            if name == "done":
-                await server.reap()
-                valid += [token async for token in log_in_twice(name)]
-            else:
-                await server.core.stop()
-    await store.close()
-    return server.keys[0], revoked, valid
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("release", [pytest.param(NEWEST, marks=pytest.mark.long)])
-def test_the_previous_release_rejects_the_revoked_tokens(releases, release, tmp_path):
-    key, revoked, valid = asyncio.run(fill(tmp_path / "data"))
-    with server_at(tmp_path, [*python(releases[release]), "-m", "caveau"], CONFIG) as server:
-        api = Api(server)
-        api.write("sys/unseal", {"key": key})
-        assert [api.accepts(token) for token in (*revoked, *valid)] == [False] * 4 + [True] * 2
 
 
 class User:
@@ -95,7 +41,7 @@ def prepare(api):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [parameter(V0_4)])
-def test_credentials_work_and_can_be_revoked_after_an_upgrade_and_a_downgrade(releases, release, tmp_path):
+def test_credentials_work_and_can_be_revoked_after_an_upgrade(releases, release, tmp_path):
     storage = 'storage "sqlite" { path = "$HOME/data" }'
     old = Installation(Release(release, tuple(python(releases[release]))), tmp_path, storage)
     with old.running() as api:
@@ -106,8 +52,6 @@ def test_credentials_work_and_can_be_revoked_after_an_upgrade_and_a_downgrade(re
         assert ann.works(api) == {True}
         for user in (ann, eve):
             user.recover(api, move_alias(api, user.entity))
-    previous = Release(NEWEST, tuple(python(releases[NEWEST])))
-    with Installation(previous, tmp_path, storage, old.token).running() as api:
         assert [user.works(api) for user in (ann, eve, bob, kim)] == [{False}, {False}, {True}, {True}]
         kim.recover(api)
 

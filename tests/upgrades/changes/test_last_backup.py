@@ -6,10 +6,10 @@ import time
 
 import pytest
 import requests
-from caveau.tests.support.released import NEWEST, V0_7
+from caveau.tests.support.released import V0_7
 from caveau.tests.support.waiting import until
 
-from .comparison import CURRENT, Release, compared_with
+from .comparison import compared_with
 from .installation import Installation
 from .test_backup_disk import stick  # noqa: F401
 from .test_snapshot_schedules import CONFIG, STATUS, save_schedule
@@ -64,16 +64,6 @@ def test_a_server_that_was_reset_stays_healthy_and_keeps_the_newer_snapshot(rele
             assert not {"storage_writes_lost", "backup_failing"} & api.require("GET", "sys/health").body.keys()
     with release.fixed():
         assert newer in stored(tmp_path)
-
-
-@compared_with(NEWEST, long=True)
-def test_a_downgrade_and_an_upgrade_leave_no_snapshot_behind(release, tmp_path):
-    with (new := Installation(Release(CURRENT), tmp_path, STORAGE)).running() as api:
-        save_schedule(api, tmp_path)
-    for node in (Installation(release, tmp_path, STORAGE, new.token), new):
-        with node.running() as api:
-            assert {take_snapshot(api)} == stored(tmp_path)
-            assert api.read("sys/problems")["problems"] == []
 
 
 @compared_with(V0_7)

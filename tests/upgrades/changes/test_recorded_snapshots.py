@@ -45,18 +45,6 @@ def test_a_restored_copy_deletes_no_snapshot_of_the_real_server(release, tmp_pat
         assert backups <= stored(tmp_path)
 
 
-@compared_with(NEWEST)
-def test_a_schedule_keeps_pruning_across_a_downgrade_and_an_upgrade(release, tmp_path):
-    with (new := Installation(Release(CURRENT), tmp_path, STORAGE)).running() as api:
-        save_schedule(api, tmp_path)
-        api.require("DELETE", CONFIG)
-        save_schedule(api, tmp_path)
-    for node in (Installation(release, tmp_path, STORAGE, new.token), new):
-        with node.running() as api:
-            assert {take_snapshot(api)} == stored(tmp_path)
-            assert backup_problems(api) == []
-
-
 @pytest.mark.parametrize(
     ("storage", "first", "others"),
     [

@@ -3,10 +3,10 @@
 import shutil
 
 import pytest
-from caveau.tests.support.released import NEWEST, V0_4
+from caveau.tests.support.released import V0_4
 from caveau.tests.support.waiting import until
 
-from .comparison import CURRENT, Release, compared_with
+from .comparison import compared_with
 from .installation import Installation
 
 pytestmark = pytest.mark.long
@@ -52,17 +52,3 @@ def test_an_older_directory_is_still_served_but_reported(release, node, tmp_path
         health = api.require("GET", "sys/health").body
         with release.fixed():
             assert health.get("storage_writes_lost")
-
-
-@compared_with(NEWEST, long=True)
-def test_a_padded_log_and_a_schedule_with_keep_latest_survive_a_downgrade(release, tmp_path):
-    storage = 'storage "raft" { path = "$HOME/data" }'
-    with (new := Installation(Release(CURRENT), tmp_path, storage)).running() as api:
-        save_schedule(api, tmp_path)
-        api.write(CONFIG, {"keep_latest": True})
-        api.write("cubbyhole/app", {"value": "new"})
-    old = Installation(release, tmp_path, storage, new.token)
-    assert old.caveau("operator", "verify", "data").returncode == 0
-    with old.running() as api:
-        assert (api.read("cubbyhole/app"), api.read(CONFIG)["retain"]) == ({"value": "new"}, 1)
-        assert api.read("sys/problems")["problems"] == []

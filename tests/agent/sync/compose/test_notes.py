@@ -7,7 +7,6 @@ import json
 import os
 import shutil
 import subprocess
-import sys
 from pathlib import Path
 
 import pytest
@@ -227,12 +226,3 @@ def test_an_update_that_release_0_8_began_is_completed(host, start, step):
     assert "notes" not in json.loads(Record.all()[0].path.read_text())
     host.sync()
     assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
-
-
-@pytest.mark.long
-def test_the_previous_release_completes_our_update(host, start):
-    start(DB_AND_WEB)
-    host.rotate("hunter2")
-    assert subprocess.run([sys.executable, "-c", KILLED_SYNC, "before up"]).returncode < 0
-    subprocess.run([*released.command(released.NEWEST), "sync"], check=True)
-    assert (inside("db"), inside("web")) == ("hunter2", "hunter2")

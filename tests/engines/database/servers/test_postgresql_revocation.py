@@ -16,9 +16,7 @@ from caveau.tests.engines.database.conftest import CREATE, start_harness
 from caveau.tests.support.postgresql import cluster
 from caveau.tests.support.waiting import eventually
 
-GUIDE, UPGRADING = (
-    (Path(caveau.__file__).parent / "docs" / page).read_text() for page in ("databases.md", "upgrading-reference.md")
-)
+GUIDE, UPGRADING = ((Path(caveau.__file__).parent / page).read_text() for page in ("docs/databases.md", "CHANGELOG.md"))
 FILES = dict(re.findall(r"<!-- file: (\S+) -->\n```sql\n(.*?)```", GUIDE, re.DOTALL))
 CLOSED = (asyncpg.InterfaceError, asyncpg.PostgresConnectionError, asyncpg.AdminShutdownError, ConnectionError)
 RUNS_AS = "CREATE FUNCTION runs_as() RETURNS text SECURITY DEFINER LANGUAGE sql AS 'SELECT current_user::text'"
