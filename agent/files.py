@@ -13,8 +13,22 @@ from ..framework.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
 from .program.directories import open_directory
+from .template import TemplateError
 
 _DEFAULT_MODE = 0o644
+_NO_VALUE = b"<no value>"
+
+
+def check_replacement(old: bytes, new: bytes) -> None:
+    """Raise TemplateError if a working rendering would be replaced by one that prints a missing value.
+
+    A first rendering may print one, as in Vault Agent, because the injector has no way to allow it.
+    """
+    if old and _NO_VALUE in new and _NO_VALUE not in old:
+        raise TemplateError(
+            "the template now prints a missing value, so its previous result is kept. Add the field to the secret "
+            'with "caveau kv patch", or correct the template'
+        )
 
 
 class Destination:
@@ -30,14 +44,15 @@ class Destination:
 
     def write(self, content: bytes) -> bool:
         """Write the file, unless it has this content already. Returns whether its content or owner has changed. Raises
-        OSError."""
+        OSError or TemplateError."""
         path, mode, user, group = self._path, self._config.perms, self._user, self._group
         try:
             old_stat = path.stat()
         except FileNotFoundError:
             old_stat = None
         if old_stat is not None:
-            content_changed = path.read_bytes() != content
+            check_replacement(old_content := path.read_bytes(), content)
+            content_changed = old_content != content
             owner_changed = user not in (-1, old_stat.st_uid) or group not in (-1, old_stat.st_gid)
             if not (content_changed or owner_changed) and mode in (0, stat.S_IMODE(old_stat.st_mode)):
                 return False

@@ -41,10 +41,11 @@ class HeldSecret:
 
     @classmethod
     def from_response(
-        cls, secret: dict[str, Any], value: Any, now: float, interval: float, threshold: float
+        cls, secret: dict[str, Any], value: Any, now: float, interval: float, threshold: float, *, is_kv: bool = False
     ) -> HeldSecret:
         """``interval`` applies to a static secret, and ``threshold`` is the ``fraction`` of ``plan_renewal``."""
-        data, auth = secret.get("data") or {}, secret.get("auth") or {}
+        # A user chooses the fields of a KV secret, so they must not pass for those of a certificate or a static role.
+        data, auth = {} if is_kv else secret.get("data") or {}, secret.get("auth") or {}
         lease = str(secret.get("lease_id") or "")
         ttl = float(auth.get("lease_duration") or secret.get("lease_duration") or 0)
         renewable = bool(auth.get("renewable") if auth else secret.get("renewable"))

@@ -17,7 +17,7 @@ from ..server.telemetry.logs.logs import values
 from .certificates import PemBundle
 from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, TemplatesConfig
 from .errors import format_error
-from .files import Destination
+from .files import Destination, check_replacement
 from .held_secret import SecretNotFound
 from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
@@ -49,8 +49,8 @@ class Target(Protocol):
     def config(self) -> TemplateConfig: ...
 
     def put(self, text: str) -> Command | None:
-        """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError on
-        failure.
+        """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError or
+        TemplateError on failure.
         """
 
 
@@ -90,6 +90,8 @@ class VariableTarget:
         return self._config
 
     def put(self, text: str) -> None:
+        old = self._supervisor.variables.get(self._config.name, "")
+        check_replacement(old.encode(errors="surrogateescape"), text.encode(errors="surrogateescape"))
         self._supervisor.variables[self._config.name] = text
 
 

@@ -70,6 +70,7 @@ class Sources:
         self._saved = saved or Persistence()
         self._entries: dict[Key, HeldSecret] = {}
         self._mounts: dict[str, bool] = {}  # whether they are KV version 2
+        self._kv_mounts: set[str] = set()  # of either version
         self._certificates = PkiCertificates(config, clock, destinations)
 
     def set_token(self, token: str) -> None:
@@ -205,7 +206,8 @@ class Sources:
         _log.debug("read", extra=values(path=key.path))
         if not secret:
             return HeldSecret(None, self._plan_reread(self._config.static_secret_render_interval))
-        entry = self._secret_entry(secret, requested)
+        is_kv = any(f"{key.path}/".startswith(mount) for mount in self._kv_mounts & self._mounts.keys())
+        entry = self._secret_entry(secret, requested, is_kv=is_kv)
         if entry.plan.renews:
             self._saved.put(key.saved_name, {"token": self._client.settings.token, "secret": secret})
         return entry
@@ -255,21 +257,20 @@ class Sources:
                     raise
                 return path
             mount = str(mount_info.get("path") or "")
-            is_kv = (
-                mount_info.get("type") in ("kv", "generic") and (mount_info.get("options") or {}).get("version") == "2"
-            )
+            is_kv = mount_info.get("type") in ("kv", "generic")
             if mount:
-                self._mounts[mount] = is_kv
+                self._mounts[mount] = is_kv and (mount_info.get("options") or {}).get("version") == "2"
+                self._kv_mounts = self._kv_mounts | {mount} if is_kv else self._kv_mounts - {mount}
         if not self._mounts.get(mount):
             return path
         relative = f"{path}/".removeprefix(mount).rstrip("/")
         is_complete = relative.startswith(("data/", "metadata/", "subkeys/")) or relative == segment == "metadata"
         return path if is_complete else f"{mount}{segment}/{relative}".rstrip("/")
 
-    def _secret_entry(self, secret: dict[str, Any], requested: float) -> HeldSecret:
+    def _secret_entry(self, secret: dict[str, Any], requested: float, *, is_kv: bool = False) -> HeldSecret:
         """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
         interval, threshold = self._config.static_secret_render_interval, self._config.lease_renewal_threshold
-        return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold)
+        return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold, is_kv=is_kv)
 
 
 def _read_file(path: Path) -> str:

@@ -65,6 +65,15 @@ def test_the_child_is_restarted_when_its_secret_changes(caveau: Server, home: Ho
     assert home.read("ended").endswith(f"second {int(signal.SIGUSR1)}\n")
 
 
+def test_the_child_is_not_restarted_with_a_missing_value(caveau: Server, home: Home, caplog) -> None:
+    with home.agent(make_config(caveau, home, write_script(home, SCRIPT))):
+        until(lambda: home.read("begun") == "first\n")
+        caveau.seed({"secret/app": {"user": "shop"}})
+        until(lambda: "cannot render" in caplog.text)
+        caveau.seed({"secret/app": {"password": "second"}})
+        until(lambda: home.read("begun") == "first\nsecond\n")
+
+
 def test_the_child_is_not_restarted_if_restarts_are_disabled(
     caveau: Server, home: Home, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -99,6 +99,40 @@ def test_the_agent_exits_immediately_with_error_on_missing_key(caveau: Server, h
         assert agent.exit_codes.get(timeout=60) == 1  # 12 attempts would take minutes
 
 
+def test_a_missing_value_never_replaces_a_working_one(caveau: Server, home: Home, caplog) -> None:
+    caveau.seed({"secret/app": {"password": "working"}})
+    template = f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"\ncommand = "echo >>$HOME/runs"'
+    with home.agent(make_config(caveau, home, template)):
+        until(lambda: home.read("runs"))
+        caveau.seed({"secret/app": {"user": "shop"}})
+        until(lambda: "cannot render" in caplog.text)
+        assert (home.read("app"), home.read("runs")) == ("working", "\n")
+        caveau.seed({"secret/app": {"password": "new"}})
+        until(lambda: home.read("app") == "new")
+
+
+@pytest.mark.parametrize("before", [None, "", "old <no value>"])
+def test_a_missing_value_is_rendered_if_no_working_file_is_lost(caveau: Server, home: Home, before) -> None:
+    caveau.seed({"secret/app": {"user": "shop"}})
+    if before is not None:
+        home.write("app", before)
+    with home.agent(make_config(caveau, home, f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"')):
+        until(lambda: home.read("app") == "<no value>")
+
+
+@pytest.mark.parametrize(
+    "fields", [{"certificate": "PEM", "expiration": 4_000_000_000}, {"secret_id": "ID", "secret_id_ttl": 86400}]
+)
+def test_a_kv_secret_is_read_again_whatever_it_looks_like(caveau: Server, home: Home, fields) -> None:
+    caveau.write("sys/mounts/one", {"type": "kv"})
+    caveau.write("one/app", fields | {"key": "first"})
+    contents = '{{ with secret "one/app" }}{{ .Data.key }}{{ end }}'
+    with home.agent(make_config(caveau, home, f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"')):
+        until(lambda: home.read("app") == "first")
+        caveau.write("one/app", fields | {"key": "second"})
+        until(lambda: home.read("app") == "second")
+
+
 def test_leases_are_renewed_and_replaced_at_their_maximum(caveau: Server, home: Home) -> None:
     contents = '{{ with secret "auth/token/create" "ttl=1s" "explicit_max_ttl=2s" "policies=default" }}'
     contents += "{{ .Auth.ClientToken }}{{ end }}"
