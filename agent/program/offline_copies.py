@@ -2,7 +2,8 @@
 
 Each secret has a file: a check value, a nonce, and the fields as JSON, encrypted with AES-256-GCM. The check value is
 an HMAC of the ciphertext and the fields. It shows that the file is up to date without ``cryptography``, which takes
-longer to import than the rest of the command. The file's time is when the server last confirmed the values.
+longer to import than the rest of the command. The file's time is when the server last confirmed the values. A second
+file has their KV version, so that a server which has been restored from a backup does not replace newer values.
 
 The copy of a path with a query, such as ``?version=1``, also has an empty file whose name joins that of the secret's
 own copy with its own, so that it is deleted with the secret.
@@ -22,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 from ...cli import values
 from ...cli.machine_credentials import MachineCredential
 from ...framework.host.files import sync_path, write_private
+from .versions import Version
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.ciphers.aead import AESGCM
@@ -37,7 +39,18 @@ class OfflineCopies:
         self._credential = credential
         self._directory = Path(credential.directory, "offline")
 
-    def save(self, path: str, fields: dict[str, Any]) -> None:
+    def version(self, path: str) -> Version:
+        """Return the version of a copy, which is 0 if it is unknown. This raises no error."""
+        with suppress(OSError, ValueError, TypeError):
+            return Version(*json.loads(self._version_file(path).read_bytes()))
+        return Version()
+
+    def save(self, path: str, fields: dict[str, Any], version: Version) -> None:
+        self._save_fields(path, fields)
+        if version != self.version(path):
+            write_private(self._version_file(path), json.dumps(version).encode())
+
+    def _save_fields(self, path: str, fields: dict[str, Any]) -> None:
         file, plaintext = self._file(path), values.to_compact_json(fields).encode(errors="surrogatepass")
         self._directory.mkdir(mode=0o700, exist_ok=True)
         if "?" in path:
@@ -78,6 +91,9 @@ class OfflineCopies:
     def _file(self, path: str) -> Path:
         """The name does not depend on the credential, so a copy replaces one from before the host joined again."""
         return self._directory / hashlib.sha256(os.fsencode(path)).hexdigest()
+
+    def _version_file(self, path: str) -> Path:
+        return self._file(path).with_suffix(".version")
 
     def _key(self, purpose: str, path: str) -> bytes:
         """A secret ID is random, so it needs no stretching."""

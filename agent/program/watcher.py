@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from typing import Any, NamedTuple
 
 from ...cli.client import APIError, Client, ClientError
@@ -17,9 +18,15 @@ from ..lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED, is_namespace_locked
 from .offline_copies import OfflineCopies
 from .reading import Mount, denial_advice, find_mount, read_fields
 from .session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
+from .versions import Version, is_rolled_back, version_of
 
 _log = logging.getLogger("caveau.agent.run")
 _BACKOFF = Backoff(0.25, 60.0)
+_OUTDATED = (
+    "the server no longer has the version %d of %s, usually because it was restored from a backup. Using the offline "
+    'copy, which may be the only copy of the newer values. To keep them, print them with "caveau exec -secret=PATH -- '
+    'printenv", and store them with "caveau kv put". To take the server\'s values, run once with -no-offline-copy.'
+)
 
 Secrets = dict[str, dict[str, Any]]
 """The fields of each secret, by its path as in ``caveau kv``."""
@@ -41,6 +48,7 @@ class Watcher:
         self._keeps_copies = keeps_copies
         self._held: dict[str, HeldSecret] = {}
         self._mounts: dict[str, Mount] = {}  # by the path of the secret
+        self._outdated: set[str] = set()  # the paths for which a warning has said that the copy is newer
         self._token = self._copy_error = ""
 
     def read_once(self) -> Iterator[Secrets | Failure]:
@@ -105,23 +113,48 @@ class Watcher:
         if path not in self._mounts:
             self._mounts[path] = find_mount(client, path)
         requested = self._clock()
-        fields, _, response = read_fields(client, self._mounts[path], path)
-        if is_kv := self._mounts[path].is_kv:
-            response["data"] = None  # Its editor could otherwise schedule the next read, by imitating a static role.
-        held = HeldSecret.from_response(response, fields, requested, self._interval, RENEWAL_THRESHOLD).replacing(held)
-        self._held[path] = held
-        self._update_copy(path, fields if self._keeps_copies and is_kv and not held.lease else None)
+        mount = self._mounts[path]
+        fields, metadata, response = read_fields(client, mount, path)
+        newer = self._newer_copy(client, path, fields, version := version_of(metadata))
+        self._held[path] = held = HeldSecret.from_response(
+            response,
+            fields if newer is None else newer,
+            requested,
+            self._interval,
+            RENEWAL_THRESHOLD,
+            is_kv=mount.is_kv,
+        ).replacing(held)
+        if newer is None:
+            self._outdated.discard(path)
+            self._update_copy(
+                path, (fields, version) if self._keeps_copies and mount.is_kv and not held.lease else None
+            )
 
-    def _update_copy(self, path: str, fields: dict[str, Any] | None) -> None:
-        """Save a machine's copy of a secret. Without ``fields``, delete it, and without ``path``, all copies."""
+    def _newer_copy(self, client: Client, path: str, fields: dict[str, Any], offered: Version) -> dict[str, Any] | None:
+        """Return the offline copy if the server has lost its version, and offers other ``fields``."""
+        if not (self._keeps_copies and isinstance(self._session, MachineSession)):
+            return None
+        copies = OfflineCopies(self._session.credential)
+        if not is_rolled_back(client, self._mounts[path], path, held := copies.version(path), offered):
+            return None
+        with suppress(OSError):  # A copy that cannot be decrypted has nothing to lose.
+            if (copied := copies.load(path)[0]) != fields:
+                if path not in self._outdated:
+                    _log.warning(_OUTDATED, held.number, path)
+                self._outdated.add(path)
+                return copied
+        return None
+
+    def _update_copy(self, path: str, secret: tuple[dict[str, Any], Version] | None) -> None:
+        """Save a machine's copy of a secret. Without ``secret``, delete it, and without ``path``, all copies."""
         if not isinstance(self._session, MachineSession):
             return
         copies = OfflineCopies(self._session.credential)
         try:
-            if fields is None:
+            if secret is None:
                 copies.delete(path)
             else:
-                copies.save(path, fields)
+                copies.save(path, *secret)
         except OSError as error:  # A full disk must not keep the service from starting.
             if (reason := error.strerror or str(error)) != self._copy_error:
                 _log.warning("cannot update the offline copy for outages of the server: %s", format_error(error))

@@ -12,6 +12,7 @@ import pytest
 from caveau.agent.variables import rejection_reason
 from caveau.cli import dotenv
 from caveau.cli.main import main
+from caveau.testing import Server
 from caveau.tests.agent.conftest import run_process
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import REFUSING_ADDRESS, clean_environment
@@ -56,7 +57,7 @@ class Host:
         until(lambda: (self.directory / "seen").read_text() == value, ignoring=OSError)
 
     def copies(self):
-        return list(self.credential.parent.glob("offline/*"))
+        return [file for file in self.credential.parent.glob("offline/*") if file.suffix != ".version"]
 
     def point_to(self, address):
         self.credential.write_text(json.dumps(json.loads(self.credential.read_text()) | {"address": address}))
@@ -64,6 +65,16 @@ class Host:
 
 @pytest.fixture
 def host(caveau, client_file, tmp_path):
+    return join(caveau, client_file, tmp_path)
+
+
+@pytest.fixture
+def host_of_stored_server(client_file, tmp_path):
+    with Server(f"-dev-persist={tmp_path / 'data'}") as server:
+        yield join(server, client_file, tmp_path)
+
+
+def join(caveau, client_file, tmp_path):
     caveau.seed({"secret/app": {"PW": PASSWORD}, "secret/db": {"PW": "of db", "COMPOSE_FILE": "/evil.yaml"}})
     host = Host(tmp_path, client_file, caveau)
     code = host.as_owner(
@@ -287,6 +298,48 @@ def test_a_job_waits_for_a_slow_server_and_shares_the_offline_copies(host):
     host.as_owner("machine", "remove", "nas")
     assert (host.caveau("exec", *PRINT).returncode, host.copies()) == (2, [])
     assert host.as_owner("exec", "-machine=", *PRINT) == "second\n"
+
+
+@pytest.mark.parametrize("writes", [0, 1, 2], ids=["older", "same number", "higher number"])
+@pytest.mark.parametrize("remedy", ["store", "discard"])
+def test_a_restored_server_does_not_replace_a_newer_copy(host_of_stored_server, writes, remedy):
+    host = host_of_stored_server
+    host.as_owner("operator", "raft", "snapshot", "save", "old.snap")
+    host.as_owner("kv", "patch", "secret/app", "PW=newer")
+    assert host.caveau("exec", *PRINT).stdout == "newer\n"
+    host.as_owner("operator", "raft", "snapshot", "restore", "old.snap")
+    for number in range(writes):
+        host.as_owner("kv", "patch", "secret/app", f"OTHER={number}")
+    for result in host.caveau("exec", *PRINT), host.run(*PRINT):
+        assert (result.stdout, "restored from a backup" in result.stderr) == ("newer\n", True)
+    if remedy == "store":
+        host.as_owner("kv", "put", "secret/app", "PW=newer")
+        assert host.caveau("exec", *PRINT).stderr == ""
+    else:
+        assert host.caveau("exec", "-no-offline-copy", *PRINT).stdout == f"{PASSWORD}\n"
+    host.as_owner("kv", "patch", "secret/app", "PW=rotated")
+    assert host.caveau("exec", *PRINT).stdout == "rotated\n"
+
+
+def test_a_rollback_or_a_recreation_by_the_owner_reaches_the_job(host):
+    for command, expected in (
+        ("kv patch secret/app PW=mistyped", "mistyped"),
+        ("kv rollback -version=1 secret/app", PASSWORD),
+    ):
+        host.as_owner(*command.split())
+        assert host.caveau("exec", *PRINT).stdout == f"{expected}\n"
+    host.as_owner("kv", "metadata", "delete", "secret/app")
+    host.as_owner("kv", "put", "secret/app", "PW=anew")
+    assert host.caveau("exec", *PRINT).stdout == "anew\n"
+
+
+def test_other_users_cannot_read_the_file_of_an_export(host):
+    (file := host.directory / "app.env").touch()
+    file.chmod(0o664)
+    with file.open("w") as output:
+        command = [*host.client, "kv", "export", "secret/db"]
+        subprocess.run(command, stdout=output, env=host.options["env"] | host.server.environment, check=True)
+    assert (file.stat().st_mode & 0o777, file.read_text()) == (0o660, host.as_owner("kv", "export", "secret/db"))
 
 
 def test_the_copy_of_a_version_is_deleted_with_its_secret(host):

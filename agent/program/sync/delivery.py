@@ -111,6 +111,8 @@ def deliver(
             _warn_about_git(directory / path)
         if not change.old and change.new.mode & stat.S_IROTH:
             _describe_readers(directory / path)
+        if change.old and change.file.mode < 0 and change.old.mode & ~change.new.mode & stat.S_IROTH:
+            announce(directory, f'Other users can no longer read {path}. If a container must, set mode = "0644".')
         if change in writes and not project.compose:
             _warn_about_quotes(directory, change)
     return committed

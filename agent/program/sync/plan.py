@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import stat
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
@@ -124,7 +125,8 @@ def _plan_file(
     # A service may have been started while the file had an old value, so its repair is a change like any other.
     repaired = set(state.reverted.get(file.path, ())).difference(reverted)
     is_repaired = bool(repaired) if file.is_env else file.path in state.reverted
-    is_rewritten = new != old if old else last is None  # Putting a deleted file back changes nothing.
+    # Putting a deleted file back, or denying other users, changes nothing for a service.
+    is_rewritten = new != _closed(file, old) if old else last is None
     return Change(
         file, old, new, Delivered(digest(new.data), draft.values, inputs, sorted(draft.remote)), baseline,
         is_news=has_new_values or is_rewritten or is_repaired,
@@ -190,8 +192,13 @@ def _has_planted_permissions(state: State, file: File, target: Target, old: Cont
     return target.may_be_swapped(old.user)
 
 
+def _closed(file: File, content: Content) -> Content:
+    """Deny other users an env file without a ``mode``. Containers often read the other files as another user."""
+    return content._replace(mode=content.mode & ~stat.S_IRWXO) if file.is_env and file.mode < 0 else content
+
+
 def _with_permissions(file: File, data: bytes, old: Content | None) -> Content:
-    base, wanted = old or Content(b""), (file.mode, file.user, file.group)
+    base, wanted = _closed(file, old or Content(b"")), (file.mode, file.user, file.group)
     mode, user, group = (kept if value < 0 else value for value, kept in zip(wanted, base[1:4], strict=True))
     return Content(data, mode, user, group, base.acl)
 

@@ -9,7 +9,6 @@ import shlex
 import socket
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from datetime import datetime
 from typing import Any, NamedTuple, TypeVar
 
 from ....cli import terminal
@@ -22,9 +21,10 @@ from ...lifetimes import SuspendAwareClock
 from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
 from ..session import LoginDenied, MachineSession
+from ..versions import Version, is_rolled_back, read_version, version_of
 from .errors import Diagnosis, Outage, ProjectError
 from .project import FILE_NAME, MAX_NAME_LENGTH
-from .state import State, Version
+from .state import State
 
 _MAX_HOST_LENGTH = 128
 _MAX_MESSAGE_LENGTH = 400
@@ -110,7 +110,7 @@ class Source:
 
         def read(number: int) -> dict[str, Any]:
             try:
-                return self._call(lambda client: _read_version(client, self._mounts[path], path, number))[0]
+                return self._call(lambda client: read_version(client, self._mounts[path], path, number))[0]
             except ClientError as error:
                 raise ProjectError("other", f"Cannot read {path}: {_one_line(error)}") from None
 
@@ -154,8 +154,8 @@ class Source:
             raise ProjectError("config", f'{path} is not a KV secret. For secrets with leases, use "caveau agent".')
         fields, metadata, _ = read_fields(client, mount, path)
         self._mounts[path] = mount
-        offered = _version_of(metadata)
-        return Fetched(fields, offered, _is_rolled_back(client, mount, path, held, offered))
+        offered = version_of(metadata)
+        return Fetched(fields, offered, is_rolled_back(client, mount, path, held, offered))
 
     def _call(self, request: Callable[[Client], _T]) -> _T:
         try:
@@ -187,33 +187,6 @@ def user_name() -> str:
         return pwd.getpwuid(os.geteuid()).pw_name
     except KeyError:
         return str(os.geteuid())
-
-
-def _version_of(metadata: dict[str, Any]) -> Version:
-    if not metadata:
-        return Version()
-    return Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
-
-
-def _read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the fields and the metadata, which are empty if the version is not available."""
-    try:
-        return read_fields(client, mount, f"{path}?version={number}")[:2]
-    except SecretNotFound:
-        pass  # It has been deleted or pruned.
-    except APIError as error:
-        if error.status != 403:  # A policy may allow only the latest version.
-            raise
-    return {}, {}
-
-
-def _is_rolled_back(client: Client, mount: Mount, path: str, held: Version, offered: Version) -> bool:
-    """An edit after a restore has a new time, but its other fields are old, so the secret's history decides."""
-    if 1 < offered.number <= held.number:
-        return offered != held
-    if 0 < held.number < offered.number and (metadata := _read_version(client, mount, path, held.number)[1]):
-        return _version_of(metadata) != held
-    return offered.created < held.created  # A secret that was created anew has inherited no fields.
 
 
 def _summary(state: State) -> dict[str, Any]:

@@ -14,16 +14,10 @@ from typing import BinaryIO, NamedTuple
 from ....cli.machine_credentials import machines_directory
 from ....framework.host.files import sync_path, write_private
 from ..directories import open_directory
+from ..versions import Version
 from .errors import Diagnosis, ProjectError
 
 SERVICE_LOCK = "service"
-
-
-class Version(NamedTuple):
-    """A restore or a recreation reuses numbers, so ``created`` tells versions apart. Both are 0 in KV version 1."""
-
-    number: int = 0
-    created: float = 0.0
 
 
 class Delivered(NamedTuple):

@@ -17,6 +17,7 @@ from threading import Thread
 
 from ....cli import terminal
 from ...errors import format_error
+from ..versions import Version
 from . import decisions
 from .command_files import require_trusted_commands
 from .compose import copies
@@ -32,7 +33,7 @@ from .plan import plan, with_reverted
 from .processes import Processes, environment_without
 from .project import FILE_NAME, Project, load_project
 from .source import Source
-from .state import Proof, Record, State, Update, Version, digest, lock
+from .state import Proof, Record, State, Update, digest, lock
 from .target import Content, Target
 
 Listings = dict[tuple[str, ...], list[Container]]

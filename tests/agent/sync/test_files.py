@@ -50,6 +50,27 @@ def test_edits_stay_and_are_shown_until_the_secret_changes_the_same_variable(hos
     assert "keeps edits" not in host.sync("status")
 
 
+@pytest.mark.parametrize(("flags", "mode"), [
+    ((), 0o640), (("-mode=0644",), 0o644), (("-field=PW", "-file=.env"), 0o644)
+])  # fmt: skip
+def test_only_an_env_file_without_a_mode_is_closed_to_other_users(host, flags, mode):
+    ENV.write_text("hunter1" if "-field=PW" in flags else "PW=hunter1\nUSER_NAME=ann\n")
+    ENV.chmod(0o644)
+    host.sync("add", *flags, "secret/nas/app")
+    assert ENV.stat().st_mode & 0o777 == mode
+    ENV.chmod(0o644)
+    host.rotate("hunter2")
+    host.sync()
+    assert ("hunter2" in ENV.read_text(), ENV.stat().st_mode & 0o777) == (True, mode)
+
+
+def test_closing_an_env_file_restarts_no_service(host):
+    host.add_project()
+    ENV.chmod(0o644)
+    assert "no longer read" in host.sync()
+    assert (ENV.stat().st_mode & 0o777, runs()) == (0o640, 1)
+
+
 def test_an_edit_that_the_previous_release_has_held_is_merged(host):
     subprocess.run([*released.command(released.V0_7), "sync", "add", "secret/nas/app"], check=True)
     ENV.write_text("PW=hunter1\nUSER_NAME=bob\n")
