@@ -253,7 +253,7 @@ MACHINE = Group(
             'necessary. To change its access later, use "caveau grant" with -user=machine-NAME.\n\n'
             "    $ caveau machine add nas -read=secret/immich -read=secret/common/\n\n"
             "For a Kubernetes service account, it prints manifests for the External Secrets Operator instead:\n\n"
-            "    $ caveau machine add web -service-account=shop/web -read=secret/web -unique-names |\n"
+            "    $ caveau machine add web -service-account=shop/web -read=secret/web |\n"
             "        kubectl apply -f -",
             summary="Add a machine",
             usage="[options] NAME",
@@ -284,7 +284,7 @@ MACHINE = Group(
             "manifests",
             manifests,
             "Prints the manifests of a service account again, for example after a new grant. They contain the CA that\n"
-            "this command trusts.\n\n    $ caveau machine manifests web -unique-names | kubectl apply -f -",
+            "this command trusts.\n\n    $ caveau machine manifests web | kubectl apply -f -",
             summary="Print the manifests of a service account",
             usage="[options] NAME",
             arity=ONE,

@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 
 from .. import terminal
-from ..errors import CommandError
 from ..files import read_text
 from ..flags import Flag
 from ..invocation import Invocation
@@ -18,28 +17,31 @@ SERVER_ADDRESS = Flag(
     f"URL at which the cluster reaches the server. The default is ${_ADDRESS_VARIABLE}, or else the public address.",
 )
 UNIQUE_NAMES = Flag(
-    "unique-names", "bool", "Name each Secret caveau.MACHINE.PATH, so that it replaces no other. Recommended."
+    "unique-names",
+    "bool",
+    "Name each Secret caveau.MACHINE.PATH, so that it replaces no other. This is the default, except for a machine "
+    "that was added before 0.11.0.",
 )
 
 
 def print_manifests(run: Invocation, machine_path: str, mount: dict[str, str]) -> int:
     """Only the manifests go to standard output, so that it can be piped to kubectl."""
-    settings, is_unique = run.client.settings, run.flags.get_bool("unique-names")
-    command = f"caveau machine manifests {run.args[0]}" + " -unique-names" * is_unique
+    settings, command = run.client.settings, f"caveau machine manifests {run.args[0]}"
+    naming = {"unique_names": run.flags.get_bool("unique-names")} if run.flags.is_set("unique-names") else {}
+    if naming:
+        command += " -unique-names" if naming["unique_names"] else " -unique-names=false"
     chosen = run.flags.get_string("server-address") or os.environ.get(_ADDRESS_VARIABLE)
     address, ca_pem = chosen or link_base(run), ""
     if chosen or address == settings.address.text + settings.address.prefix:  # A proxy may have another CA.
         ca_pem = _trusted_ca(run)
     with run.on_error(f'Error creating the manifests (to try again, run "{command}")'):
-        body = mount | {"address": address, "ca_cert": ca_pem} | ({"unique_names": True} if is_unique else {})
+        body = mount | {"address": address, "ca_cert": ca_pem} | naming
         data = extract_data(run, run.echoing_client.write(f"{machine_path}/manifests", body))
-    if not is_unique:
+    if not (naming or data.get("unique_names")):
         terminal.warn(
             "WARNING: These manifests erase the contents of any existing Secret with the same name, and can replace "
             f"those of another machine. Unless pods already use these names, run: {command} -unique-names"
         )
-    elif not data.get("unique_names"):  # An older server ignores the parameter.
-        raise CommandError(f"-unique-names needs a server with Caveau 0.8.0 or later. Upgrade it, and run: {command}")
     if field := run.flags.get_string("field"):
         return run.print_field(data.get(field), field, "response")
     if not run.is_table:

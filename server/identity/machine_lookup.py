@@ -52,6 +52,11 @@ class Machine(NamedTuple):
         return self.role_id if self.mount.entry.type == "kubernetes" else ""
 
     @property
+    def has_unique_names(self) -> bool:
+        alias = self.entity.alias_on(self.mount.entry.accessor, self.role_id) if self.entity else None
+        return alias is not None and service_accounts.has_unique_names(alias.custom_metadata)
+
+    @property
     def alias_id(self) -> str:
         """Raises NotFound if there is no entity."""
         return existing(existing(self.entity).alias_on(self.mount.entry.accessor, self.role_id)).id

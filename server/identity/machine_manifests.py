@@ -21,9 +21,10 @@ _MAX_FOLDER_SECRETS: Final = 200
 class ManifestParams(MachineParams):
     address: Annotated[str, Field("URL at which pods reach the server. Defaults to the public address.")] = ""
     ca_cert: Annotated[str, Field("CA of that URL, in PEM. Defaults to the server's own, unless it has a proxy.")] = ""
-    unique_names: Annotated[
-        bool, Field("Name each object caveau.MACHINE.PATH, so that it replaces no other. Recommended.")
-    ] = False
+    unique_names: Annotated[bool, Field(
+        "Name each object caveau.MACHINE.PATH, so that it replaces no other. This is the default, except for a machine "
+        "that was added before 0.11.0."
+    )] = False  # fmt: skip
 
 
 class ManifestRoutes(MachineGroup):
@@ -55,7 +56,8 @@ class ManifestRoutes(MachineGroup):
         ca_pem = p.ca_cert or (own_ca.chain.decode() if own_ca.marker else "")
         server = service_accounts.connection(address, ca_pem, req.namespace.path)
         auth_path = machine.mount.entry.path
-        prefix = service_accounts.unique_prefix(machine.name, auth_path, req.namespace.path) if p.unique_names else ""
+        is_unique = p.unique_names if "unique_names" in p.given else machine.has_unique_names
+        prefix = service_accounts.unique_prefix(machine.name, auth_path, req.namespace.path) if is_unique else ""
         data, omitted = await asyncio.to_thread(
             service_accounts.manifests, machine.name, auth_path, machine.service_account, server, secrets, prefix
         )

@@ -67,11 +67,15 @@ async def shared_secret_warnings(req: CoreRequest, machine: Machine, router: Rou
 
 
 async def _name_prefixes(req: CoreRequest, mount: Mount, account: str, router: Router) -> tuple[str, ...]:
-    """Return how the names of the Secrets begin, for each of an account's grants. A complete name ends with "$"."""
+    """Return how the short names of the Secrets begin, for each of an account's grants. A complete name ends with "$".
+
+    An account with unique names has none.
+    """
     subrequests, alias = Subrequests(req), {"alias_mount_accessor": mount.entry.accessor, "alias_name": account}
     paths: Iterable[str] = ()
     with suppress(*_UNREADABLE):
-        if entity := (await subrequests.send("update", "identity/lookup/entity", alias)).data:
+        entity = (await subrequests.send("update", "identity/lookup/entity", alias)).data
+        if entity and not any(service_accounts.has_unique_names(each["custom_metadata"]) for each in entity["aliases"]):
             paths = (await subrequests.send("read", f"sys/grants/entity/id/{entity['id']}")).data["grants"]
     return tuple(
         service_accounts.object_name(match[1]) + ("" if path.endswith("/") else "$")

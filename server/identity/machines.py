@@ -120,11 +120,7 @@ class MachineRoutes(MachineGroup):
             self._mount(p.chosen_mount, "kubernetes" if p.service_account else "approle"),
             Subrequests(req),
         )
-        remedy = (
-            f'run "caveau machine manifests {p.name} -unique-names"'
-            if p.service_account
-            else "create a new join code for it"
-        )
+        remedy = f'run "caveau machine manifests {p.name}"' if p.service_account else "create a new join code for it"
         role_path, entity_name = f"{mount.point}role/{p.name}", f"machine-{p.name}"
         for path, problem in (
             (
@@ -146,7 +142,8 @@ class MachineRoutes(MachineGroup):
         fields = {"name": entity_name, **({"policies": list(p.policies)} if p.policies else {})}
         entity_id = (await subrequests.send("update", "identity/entity", fields)).data["id"]
         alias = {"name": machine.role_id, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
-        await subrequests.send("update", "identity/entity-alias", alias)
+        marker = {"custom_metadata": service_accounts.UNIQUE_NAMES} if p.service_account else {}
+        await subrequests.send("update", "identity/entity-alias", alias | marker)
         warnings = list[str]()
         if p.grants:
             path = f"sys/grants/entity/id/{entity_id}"

@@ -16,6 +16,8 @@ _AUDIENCE: Final = "caveau"  # so that no token that a pod sends to another serv
 _ACCOUNT_PATTERN: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
 _CERTIFICATE_PATTERN: Final = re.compile(r"-----BEGIN CERTIFICATE-----[\sA-Za-z0-9+/=]+-----END CERTIFICATE-----")
 _MAX_NAME_LENGTH: Final = 253
+UNIQUE_NAMES: Final = {"kubernetes_object_names": "unique"}
+"""The custom metadata of a new machine's alias. Without it, pods may rely on the short names of its Secrets."""
 
 
 class KvSecret(NamedTuple):
@@ -57,6 +59,10 @@ def may_admit(role: Mapping[str, Any], account: str) -> bool:
     )
 
 
+def has_unique_names(custom_metadata: Mapping[str, str] | None) -> bool:
+    return UNIQUE_NAMES.items() <= (custom_metadata or {}).items()
+
+
 def unique_prefix(role: str, auth_path: str, namespace: str) -> str:
     """Return the start of the names that only this machine's objects have. ``namespace`` is the one in Caveau.
 
@@ -81,7 +87,7 @@ def manifests(
     role: str, auth_path: str, account: str, server: Mapping[str, str], secrets: Sequence[KvSecret], prefix: str
 ) -> tuple[dict[str, Any], list[str]]:
     """Return the response data and warnings. There is a SecretStore for each mount, and an ExternalSecret for each
-    secret. Without a ``prefix``, they have the names on which the scripts and pods of 0.7.0 rely.
+    secret. Without a ``prefix``, their names have only the secret's path.
 
     The ServiceAccount is not among them, because ``kubectl apply`` would remove the fields of an existing one.
     """

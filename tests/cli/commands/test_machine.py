@@ -232,24 +232,15 @@ def test_manifests_have_the_ca_from_the_directory_of_a_tls_secret(caveau, site, 
     monkeypatch.setenv("CAVEAU_SERVICE_ADDR", site[2])
     caveau("auth", "enable", "kubernetes")
     manifests = caveau("machine", "add", "pod", "-service-account=shop/pod", "-read=secret/apps/immich").out
-    assert "name: apps-immich" in manifests
-    assert "erase" in caveau("machine", "manifests", "pod").err
-    unique = caveau("machine", "manifests", "pod", "-unique-names")
-    assert "name: caveau.pod.apps-immich" in unique.out
-    assert "erase" not in unique.err
+    assert "name: caveau.pod.apps-immich" in manifests
+    for flags in (), ("-unique-names",):
+        again = caveau("machine", "manifests", "pod", *flags)
+        assert (again.out, "erase" in again.err) == (manifests, False)
+    assert "name: apps-immich" in caveau("machine", "manifests", "pod", "-unique-names=false").out
     assert "shop/pod" in caveau("machine", "show", "pod").out
     assert caveau("machine", "remove", "pod", "-mount=approle").code == 2
     assert caveau("machine", "remove", "pod").code == 0
     assert f"caBundle: {base64.b64encode(ca).decode()}" in manifests
-
-
-def test_the_names_of_an_older_server_do_not_pass_for_unique_ones(caveau):
-    data = {"manifests": "name: grafana", "secrets": {}, "service_account": "shop/web"}
-    with serving(StubResponse(200, {"data": data})) as stub:
-        addresses = f"-address={stub.address}", f"-server-address={stub.address}"
-        result = caveau("machine", "manifests", "web", "-unique-names", *addresses)
-    assert (result.code, result.out) == (2, "")
-    assert "0.8.0" in result.err
 
 
 def test_a_server_without_machines_gets_no_auth_method(caveau):

@@ -37,6 +37,19 @@ async def add(server, *paths, name="web", account="shop/web"):
     return await server.call("update", "identity/machine", body)
 
 
+async def add_with_short_names(server, *paths, name="web", account="shop/web"):
+    """Add a machine as 0.10.0 has stored it."""
+    await add(server, *paths, name=name, account=account)
+    (alias,) = (await server.call("read", f"identity/entity/name/machine-{name}")).data["aliases"]
+    await server.call("update", f"identity/entity-alias/id/{alias['id']}", {"custom_metadata": {}})
+
+
+async def test_an_existing_machine_keeps_its_names_unless_unique_ones_are_requested(server):
+    await add_with_short_names(server, "kv/db")
+    for fields, name in ({}, "db"), ({"unique_names": True}, "caveau.web.db"):
+        assert (await server.call("update", f"{WEB}/manifests", fields)).data["secrets"] == {"kv/db": name}
+
+
 async def test_the_manifests_read_the_secret_until_the_machine_is_removed(server, cluster):
     server.clock.advance(time.time() - server.clock.time())
     reviewer = cluster.token("kube-system", "reviewer")
@@ -61,6 +74,7 @@ async def test_the_manifests_read_the_secret_until_the_machine_is_removed(server
     for denied in (log_in(), server.call("read", "kv-v2/data/bank", token=token)):
         with pytest.raises(PermissionDenied):
             await denied
+    assert (await server.call("update", f"{WEB}/manifests")).data["unique_names"]  # also after a login
     (machine,) = (await server.call("read", "identity/machine")).data["machines"]
     assert (machine["service_account"], bool(machine["last_login"])) == ("shop/web", True)
     report = (await server.call("update", f"{WEB}/remove")).data
@@ -70,7 +84,7 @@ async def test_the_manifests_read_the_secret_until_the_machine_is_removed(server
 
 async def test_awkward_names_stay_text_and_never_share_a_secret(server):
     await add(server, "kv/1e3", "kv/kv/A: b", "kv/x/y", "kv-v2/x-y", "kv/empty/")
-    response = await server.call("update", f"{WEB}/manifests")
+    response = await server.call("update", f"{WEB}/manifests", {"unique_names": False})
     assert response.data["secrets"] == {"kv/1e3": "1e3", "kv/kv/A: b": "kv-a-b"}
     for line in ("name: '1e3'", "key: 'kv/kv/A: b'", "version: v1"):
         assert line in response.data["manifests"]
@@ -120,7 +134,7 @@ async def test_unique_names_are_valid_and_differ_between_machines(server):
     objects = []
     for number, name in enumerate(("web", "web-api", "web.api", "web_api", "_")):
         await add(server, "kv/db", "kv/api/db", f"kv/{'x' * 250}", name=name, account=f"shop/{number}")
-        response = await server.call("update", f"identity/machine/{name}/manifests", {"unique_names": True})
+        response = await server.call("update", f"identity/machine/{name}/manifests")
         store, *secrets = yaml.safe_load_all(response.data["manifests"])
         for secret in secrets:
             assert secret["spec"]["target"]["name"] == secret["metadata"]["name"]
@@ -132,11 +146,14 @@ async def test_unique_names_are_valid_and_differ_between_machines(server):
 
 
 async def test_a_removal_names_the_machines_that_may_share_an_external_secret(server):
-    await add(server, "kv-v2/shop/db")
+    await add_with_short_names(server, "kv-v2/shop/db")
     for name, path in {"folder": "kv-v2/shop/", "same": "kv/shop-db", "other": "kv/shop/db2", "gone": "kv/"}.items():
-        await add(server, path, name=name, account=f"shop/{name}")
+        await add_with_short_names(server, path, name=name, account=f"shop/{name}")
     await server.call("delete", "identity/entity/name/machine-gone")
-    await add(server, "kv-v2/shop/db", name="elsewhere", account="blog/web")
+    await add_with_short_names(server, "kv-v2/shop/db", name="elsewhere", account="blog/web")
+    for name in ("new", "removed"):
+        await add(server, "kv-v2/shop/db", name=name, account=f"shop/{name}")
+    assert not (await server.call("update", "identity/machine/removed/remove")).warnings
     (warning,) = (await server.call("update", f"{WEB}/remove")).warnings
     assert warning.endswith("apply them again: folder, same")
 

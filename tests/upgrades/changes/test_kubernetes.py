@@ -71,21 +71,6 @@ def test_a_rejected_reviewer_is_a_problem_but_a_rejected_pod_is_not(release, api
         assert problems
 
 
-@compared_with(V0_7)
-def test_manifests_keep_their_names_unless_unique_ones_are_requested(release, api, cluster):
-    log_in(api, cluster)
-    api.write("secret/data/db", {"data": {"a": "1"}})
-    machine = api.write("identity/machine", {"name": "api", "service_account": "shop/api"}).data
-    api.write(f"sys/grants/entity/id/{machine['entity_id']}", {"grants": {"secret/db": "reader"}})
-    usual, unique = (
-        api.write("identity/machine/api/manifests", {"address": "https://caveau.example"} | fields).data["secrets"]
-        for fields in ({}, {"unique_names": True})
-    )
-    assert usual == {"secret/db": "db"}
-    with release.fixed():
-        assert unique == {"secret/db": "caveau.api.db"}
-
-
 def create_service_account(api, cluster):
     populate(cluster)
     config = {"kubernetes_host": cluster.address, "kubernetes_ca_cert": cluster.ca}
