@@ -217,9 +217,7 @@ def test_the_guide_and_the_cli_give_a_service_account_the_same_manifests(page, c
     page.fill("Server address", "https://caveau.example")
     page.click("Show manifests")
     owner = shell | {"VAULT_ADDR": page_server.address, "VAULT_TOKEN": page_server.token}
-    printed = run(
-        "caveau machine manifests web -unique-names -server-address=https://caveau.example 2>notes", tmp_path, owner
-    )
+    printed = run("caveau machine manifests web -server-address=https://caveau.example 2>notes", tmp_path, owner)
     assert "name: caveau.web.shop-db" in printed
     assert copy(page, "Manifests").strip() == printed.strip()
     assert "Removed web" in run("caveau machine remove web", tmp_path, owner)
@@ -328,11 +326,16 @@ def test_a_github_workflow_of_one_repository_reads_a_secret(page, client, page_s
 
 
 def test_two_gitlab_jobs_of_one_repository_have_separate_access(page, client, page_server, issuer, shell, tmp_path):
-    issuer.claims = {"project_path": "house/shop", "ref": "main", "ref_type": "branch"}
+    issuer.claims = {"project_path": "house/shop", "ref": "next", "ref_type": "branch"}
     for name in ("production", "staging"):
         store_secret(client, f"{name}/db", password=name)
         choose_folder(page, name)
         fill_ci_role(page, "GitLab CI", name, issuer.address)
+        if name == "staging":
+            page.click("Create role")
+            page.wait_for_text("The job production already has this repository and branch")
+            assert "ci-staging/" not in client.sys.list_auth_methods()
+            page.fill("Branch", "next")
         page.click("Create role")
         page.wait_for_text(f"The role {name} is ready.")
     job = yaml.safe_load(copy(page, ".gitlab-ci.yml"))["read-secrets"]

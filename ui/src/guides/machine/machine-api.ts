@@ -3,7 +3,7 @@
 // The role has no policy. Its logins map to an entity, and the entity has grants, whose paths the server treats as
 // literal text.
 
-import { type Data, get, hasStatus, post, remove } from "../../api";
+import { type Data, get, hasStatus, listKeys, post, remove } from "../../api";
 import { listMounts } from "../../engines/mounts";
 import { errorText } from "../../error-text";
 import type { GrantsByPath } from "../../identity/grants-api";
@@ -33,7 +33,7 @@ export interface CiBinding {
  * Return the path of a CI job's JWT auth method, which is also the name of its entity.
  *
  * Each job has its own mount, because a mount maps all logins from one repository to the same entity. Two jobs of a
- * repository, such as for staging and production, would otherwise share their grants.
+ * repository on different branches, such as for staging and production, would otherwise share their grants.
  */
 export const ciMount = (name: string): string => `ci-${name}`;
 
@@ -87,6 +87,24 @@ function jwtRole({ platform, repository, branch, audience }: CiBinding): Data {
   };
 }
 
+/** Throw if a role at one of the JWT auth methods accepts the same jobs as `binding`. */
+async function requireOwnJobs(mounts: string[], binding: CiBinding): Promise<void> {
+  // The audience does not tell two jobs apart, because a workflow can request any.
+  const claims = (role: Data): string => JSON.stringify(Object.entries(role.bound_claims ?? {}).sort());
+  const issuerOf = (url = ""): string => url.replace(/\/+$/, "");
+  for (const mount of mounts) {
+    for (const name of await listKeys(`auth/${mount}role`)) {
+      if (claims(await get<Data>(`auth/${mount}role/${name}`)) !== claims(jwtRole(binding))) continue;
+      const config = await get<{ oidc_discovery_url?: string }>(`auth/${mount}config`);
+      if (issuerOf(config.oidc_discovery_url) !== issuerOf(binding.issuer)) continue;
+      throw new Error(
+        `The job ${name} already has this repository and branch, so each job could read the other's secrets. ` +
+          `Choose another branch, or give ${mount.slice(0, -1)} more access on the Users page.`,
+      );
+    }
+  }
+}
+
 /** Create a JWT auth method with one role, whose logins have the grants. */
 export async function createCiRole(
   changes: Changes,
@@ -95,10 +113,16 @@ export async function createCiRole(
   binding: CiBinding,
 ): Promise<void> {
   const mount = ciMount(name);
-  if ((await listMounts("auth")).some(({ path }) => path === `${mount}/`)) {
+  const mounts = await listMounts("auth");
+  if (mounts.some(({ path }) => path === `${mount}/`)) {
     throw new Error(`The auth method ${mount} already exists. Choose another name.`);
   }
   await requireAbsent(`identity/entity/name/${mount}`, `The entity ${mount}`);
+  const otherJobs = mounts.filter(({ type, path }) => type === "jwt" && path.startsWith(ciMount("")));
+  await requireOwnJobs(
+    otherJobs.map(({ path }) => path),
+    binding,
+  );
   await changes.make(
     `the auth method ${mount}`,
     () => post(`sys/auth/${mount}`, { type: "jwt", description: `CI jobs of ${binding.repository}` }),
