@@ -38,7 +38,7 @@ from servers import CAVEAU, OPENBAO, Product, Server, enable_kv_v2
 MAX_RSS_MB = 400
 _MB = 1_000_000
 _STALL_SECONDS = 30.0
-_CAVEAU_SETTINGS = 'max_total_request_size = "64MiB"\nkeep_deleted_for = "720h"\n'  # the former is a Pi Zero's default
+_CAVEAU_SETTINGS = 'max_total_request_size = "64MiB"\n'  # a Pi Zero's default
 _OPENBAO_LIMITS = f'  max_entry_size = "{64 << 20}"\n  max_transaction_size = "{64 << 20}"\n  node_id'
 
 

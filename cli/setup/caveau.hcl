@@ -22,9 +22,6 @@ ui       = true
 # "Forgotten password or lost phone".
 enable_unauthenticated_access = []
 
-# How long deleted secrets and disabled mounts can be restored.
-keep_deleted_for = "720h"
-
 # Initial setup of a new server. If nobody can log in, see docs/home.md, "Forgotten password or lost phone".
 initialize "setup" {
   request "policy" {

@@ -84,7 +84,7 @@ class MetadataRoutes(DeletedRoutes):
     async def delete_metadata(self, req: Request, p: SecretPath) -> None:
         """Delete a secret with all its versions and metadata.
 
-        This is permanent, unless the server is configured to retain deleted secrets (keep_deleted_for).
+        It can be restored for the server's keep_deleted_for, which is 30 days by default, and 0 on a dev server.
         """
         if await self.delete_with_history(req, p.path):
             req.notify("kv-v2/metadata-delete")

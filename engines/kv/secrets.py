@@ -5,7 +5,7 @@
     versions/<path>/<number>    the data of one version, as JSON text that is copied into responses
     upgraded                    the time when the mount was upgraded from version 1
     v1/<path>                   a version 1 secret that has not been changed since
-    deleted/, deleted-versions/ secrets that can be restored, see deleted.py
+    deleted/, deleted-*/        secrets that can be restored, see recycle_bin.py
 
 The paths of secrets are readable in the storage keys. The data of secrets is not.
 
@@ -69,7 +69,9 @@ class SecretStore(KvBackend):
     """Loads, lists and stores the secrets of a KV version 2 mount."""
 
     family = "kv"
-    repair_rules = SecretRepairRules(data=("v1/", "metadata/", "versions/", "deleted/", "deleted-versions/"))
+    repair_rules = SecretRepairRules(
+        data=("v1/", "metadata/", "versions/", "deleted/", "deleted-earlier/", "deleted-versions/")
+    )
     replaces_damaged_entries = False  # see ``rebuild_secret``
 
     def __init__(self, context: Context) -> None:

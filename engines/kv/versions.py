@@ -58,7 +58,7 @@ class VersionRoutes(DeletedRoutes):
     async def destroy_versions(self, req: Request, p: VersionsParams) -> None:
         """Permanently destroy the data of the selected versions of a secret.
 
-        This also destroys these versions of a deleted secret at the same path that could still be restored.
+        If no secret exists at the path, this destroys the versions of the one that was deleted last.
         """
         if not p.versions:
             raise InvalidRequest("no version number provided")

@@ -257,8 +257,9 @@ class ServerConfig:
     """Maximum TTL of tokens and leases, including renewals."""
     default_max_request_duration: float = directive(MAX_SECONDS, 90.0, example='"45s"')
     """Request timeout for listeners that do not set `max_request_duration`."""
-    keep_deleted_for: float = directive(SECONDS, 0.0, example='"30d"')
-    """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret)."""
+    keep_deleted_for: float | None = directive(SECONDS, None, example='"30d"')
+    """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret). If unset,
+    that is 30 days, or 0 on a dev server. With 0, a deletion is permanent."""
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
     """Time between [background checks of the storage](backup-reference.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
@@ -360,6 +361,13 @@ class ServerConfig:
             name == "*" or namespace.startswith(f"{name.strip('/')}/")
             for name in self.namespaces_with_server_credentials
         )
+
+    @property
+    def retention_seconds(self) -> float:
+        """The effective ``keep_deleted_for``. A dev server deletes as Vault does, because test suites expect that."""
+        if self.keep_deleted_for is None:
+            return 0.0 if self.is_dev else 30 * 24 * HOURS
+        return self.keep_deleted_for
 
     def user_lockout(self, method: str) -> UserLockoutConfig:
         """Return the lockout settings for a type of auth method: from its own block, from ``all``, or the defaults."""

@@ -78,7 +78,8 @@ _KV_NAMES: Final = [
         r"metadata/(.+)": "{}, metadata",
         r"versions/(.+)/(\d+)": "{}, version {}",
         r"deleted/(.+)": "{} (deleted), metadata",
-        r"deleted-versions/(.+)/(\d+)": "{} (deleted), version {}",
+        r"deleted-earlier/(.+)/\d+": "{} (deleted earlier), metadata",
+        r"deleted-versions/(.+)/(?:\d+\.)?(\d+)": "{} (deleted), version {}",
     }.items()
 ]
 _NAMESPACE_KINDS: Final = {

@@ -87,7 +87,7 @@ class MountSystem:
 
     def keep_deleted_for(self) -> float:
         """Return the number of seconds for which deleted data is retained."""
-        return self._tenant.current.config.keep_deleted_for
+        return self._tenant.current.config.retention_seconds
 
     async def generate_password(self, policy: str) -> str:
         """Generate a password from the named password policy of this namespace. Raises InvalidRequest if the policy

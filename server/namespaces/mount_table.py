@@ -346,7 +346,9 @@ class MountTable:
             await self._identity.entities.delete_grants(self._identity.area, entry.uuid)
             await self._identity.groups.delete_grants(self._identity.area, entry.uuid)
         deletions, path = self._shared.deletions, self._namespace.path + entry.point
-        seconds = max(self._shared.current.config.keep_deleted_for, _KEEP_RECOVERED_SECONDS if entry.recovered else 0.0)
+        seconds = max(
+            self._shared.current.config.retention_seconds, _KEEP_RECOVERED_SECONDS if entry.recovered else 0.0
+        )
         until = self._shared.clock.time() + seconds if seconds else 0.0
         retained_entry = replace(entry, tainted=False).dump().decode() if seconds else ""
 

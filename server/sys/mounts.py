@@ -8,7 +8,6 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.clock import rfc3339
 from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework.leniency import vault_would_reject
 from ...framework.params import specs_of
@@ -178,7 +177,7 @@ class MountRoutes(RouteGroup):
         """Disable a secrets engine or an auth method, and delete all of its data. Large amounts of data are deleted in
         the background.
 
-        If keep_deleted_for is configured, the mount can be restored during that time.
+        The mount can be restored for the server's keep_deleted_for, which is 30 days by default, and 0 on a dev server.
         """
         path, is_auth = clean_path(p.path), _table_and_point(req, p)[0] == "auth"
         if is_auth and path == "token/":
@@ -203,14 +202,7 @@ class MountRoutes(RouteGroup):
 
         async def finish() -> None:
             # A plugin that hangs can outlast this request, whose timeout must not leave the mount's tokens valid.
-            done, seconds = await asyncio.shield(purge()), self.config().keep_deleted_for
-            if seconds:
-                command = "auth" if is_auth else "secrets"
-                response.warnings = [
-                    f"{point} can be restored until {rfc3339(int(self.clock.time() + seconds))}, with "
-                    f"'caveau {command} restore {point.removeprefix('auth/')}'."
-                ]
-            elif not done:
+            if not await asyncio.shield(purge()) and not self.config().retention_seconds:
                 response.warnings = [
                     f"{point} is disabled, and its path can be used again. The server deletes its data and tokens in "
                     "the background; sys/deletions lists the data that is left."

@@ -160,7 +160,10 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "recover_now": s.tenant.intents.recover,
         "discard": s.tenant.intents.discard,
     },
-    "InternalRoutes": lambda s: {"inspector": inspector(s), "keep_deleted_for": lambda: s.core.config.keep_deleted_for},
+    "InternalRoutes": lambda s: {
+        "inspector": inspector(s),
+        "keep_deleted_for": lambda: s.core.config.retention_seconds,
+    },
     "LoggerRoutes": lambda s: {"must_close_streams": lambda: s.core.stopping or s.core.tenant is not s.tenant},
     "MethodRoutes": lambda s: {
         "identity": _identity(s, "mfa/method/", "mfa/totp/"),

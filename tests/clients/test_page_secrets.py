@@ -64,17 +64,20 @@ def test_deleted_secrets_and_mounts_are_restored(page, client, accessible):
     client.sys.disable_secrets_engine("found")
 
 
-def test_a_deletion_that_would_replace_a_deleted_secret_is_warned_of(page, client):
+def test_a_purge_names_the_earlier_secrets_of_that_name(page, client):
     client.write_data("secret/data/twice/app", data={"data": {"username": "original"}})
     client.delete("secret/metadata/twice/app")
     client.write_data("secret/data/twice/app", data={"data": {"username": "generated"}})
     page.run("location.hash = '#/secrets/secret/twice/app'")
     page.wait_for_text("generated")
-    page.click("Delete")
-    page.wait_for_text("An earlier secret with the same name will be lost permanently: app.")
+    confirm(page, "Delete")
+    page.wait_for_text("app deleted.")
+    page.run("location.hash = '#/secrets/secret/'")
+    page.click("Deleted secrets")
+    page.click("Permanently delete twice/app")
+    page.wait_for_text("Permanently delete twice/app and 1 earlier secret with this name?")
     page.click("Cancel")
-    for _ in range(2):
-        client.delete("secret/metadata/twice/app")
+    client.delete("secret/deleted/twice/app")
 
 
 def test_an_old_link_to_a_deleted_secret_restores_it(page, client):

@@ -58,13 +58,14 @@ async def enable(tenant: Tenant, entry: MountEntry) -> Mount:
 class Server:
     """A ``Core`` with client helpers. ``root`` is the root token, ``keys`` are the unseal keys, and ``call`` sends a
     request. With ``notices_jumps``, ``clock`` is the system clock of a ``ServerClock``, as in a real server.
+    Deletions are permanent, as on a dev server, unless ``keep_deleted_for`` is given.
     """
 
     def __init__(self, store: InmemStore | None = None, *, notices_jumps: bool = False, **config: Any) -> None:
         self.clock = FakeClock()
         self.store = store or InmemStore()
         clock = ServerClock(self.clock) if notices_jumps else self.clock
-        self.core = Core(ServerConfig(**config), self.store, ShamirSeal(), clock=clock)
+        self.core = Core(ServerConfig(**{"keep_deleted_for": 0} | config), self.store, ShamirSeal(), clock=clock)
         self.root = ""
         self.keys: list[str] = []
         self._ids = itertools.count(1)

@@ -30,6 +30,18 @@ async def value(server, version: int = 0) -> str:
     return orjson.loads(orjson.dumps(response.data["data"]))["v"]
 
 
+async def restore_earlier(server) -> str:
+    await server.call("update", "sys/move", {"from": "kv-v2/team/app", "to": f"kv-v2/moved/{await value(server):.9}"})
+    await server.call("update", "kv-v2/restore/team/app")
+    return await value(server)
+
+
+async def delete_each(server, *values: str, path: str = "team/app") -> None:
+    for each in values:
+        await write(server, each, path=path)
+        await server.call("delete", f"kv-v2/metadata/{path}")
+
+
 async def test_a_deleted_secret_comes_back_with_its_history(server):
     await write(server, "one", "two")
     before = (await server.call("read", "kv-v2/metadata/team/app")).data
@@ -40,6 +52,7 @@ async def test_a_deleted_secret_comes_back_with_its_history(server):
     assert (await server.call("list", "kv-v2/deleted/team")).data == {"keys": ["app"]}
     metadata = (await server.call("read", "kv-v2/deleted/team/app")).data
     assert metadata.pop("restorable_until")
+    assert metadata.pop("earlier_deletions") == 0
     assert metadata == before
     await server.call("update", "kv-v2/restore/team/app")
     assert (await server.call("read", "kv-v2/metadata/team/app")).data == before
@@ -60,7 +73,7 @@ async def test_a_history_that_exceeds_one_commit_is_deleted_and_restored(server,
             await server.call("update", "kv-v2/restore/team/app")
     await server.call("update", "kv-v2/restore/team/app")
     assert [await value(server, version) for version in range(1, 10)] == values
-    assert not await is_stored(server, "earlier")
+    assert await restore_earlier(server) == "earlier"
 
 
 @pytest.mark.parametrize("meanwhile", ["failure", "write", "destroy", "purge"])
@@ -93,6 +106,8 @@ async def test_an_interrupted_deletion_of_a_large_history_loses_nothing(server, 
     await server.call("update", "kv-v2/restore/team/app")
     assert await is_stored(server, "one") == (meanwhile != "destroy")
     assert (await value(server, 2), await value(server)) == ("two", "four" if meanwhile == "write" else "three")
+    with pytest.raises(NotFound):  # No partial copy is left.
+        await server.call("list", "kv-v2/deleted")
 
 
 async def test_a_new_secret_is_not_overwritten(server):
@@ -154,44 +169,59 @@ async def test_a_destroyed_version_of_a_deleted_secret_does_not_come_back(server
     assert [version["destroyed"] for version in versions.values()] == [True, False]
 
 
-async def test_nothing_is_kept_of_a_secret_without_versions(server):
-    await write(server, "first", "second")
-    await server.call("delete", "kv-v2/metadata/team/app")
-    await server.call("update", "kv-v2/destroy/team/app", {"versions": "1,2"})
-    assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
-    with pytest.raises(NotFound):
-        await server.call("update", "kv-v2/restore/team/app")
-
-
-async def test_versions_of_an_older_secret_with_the_same_name_are_destroyed_too(server):
-    await write(server, "older", "old")
-    await server.call("delete", "kv-v2/metadata/team/app")
+async def test_destroying_versions_spares_other_secrets_of_that_name(server):
+    await delete_each(server, "older", "old")
     await write(server, "new")
-    await server.call("update", "kv-v2/destroy/team/app", {"versions": [2]})
-    assert (await is_stored(server, "older"), await is_stored(server, "old"), await value(server)) == (
-        True,
-        False,
-        "new",
-    )
     await server.call("update", "kv-v2/destroy/team/app", {"versions": [1]})
-    assert not await is_stored(server, "older")
-    assert not await is_stored(server, "new")
+    assert [await is_stored(server, each) for each in ("older", "old", "new")] == [True, True, False]
+    await server.call("update", "sys/move", {"from": "kv-v2/team/app", "to": "kv-v2/team/web"})
+    for _ in range(2):
+        await server.call("update", "kv-v2/destroy/team/app", {"versions": [1]})
+    assert [await is_stored(server, each) for each in ("older", "old")] == [True, False]
 
 
-async def test_a_secret_that_is_deleted_twice_is_gone(server):
-    await write(server, "one")
+async def test_a_repeated_deletion_purges_nothing(server):
+    await delete_each(server, "one")
     await server.call("delete", "kv-v2/metadata/team/app")
-    await server.call("delete", "kv-v2/metadata/team/app")
+    await server.call("update", "kv-v2/restore/team/app")
+    assert await value(server) == "one"
+
+
+async def test_secrets_of_one_name_are_restored_in_reverse_order(server):
+    await delete_each(server, *(values := [f"value-{number}" for number in range(12)]))
+    assert (await server.call("read", "kv-v2/deleted/team/app")).data["earlier_deletions"] == 11
+    await server.call("update", "kv-v2/restore/team/app")
+    assert [await value(server), *[await restore_earlier(server) for _ in range(11)]] == values[::-1]
+    with pytest.raises(NotFound):
+        await server.call("list", "kv-v2/deleted")
+
+
+async def test_a_purge_removes_all_secrets_of_its_path_and_no_others(server):
+    await delete_each(server, "one", "two", "three")
+    await delete_each(server, "below", "also below", path="team/app/1")
+    await server.call("delete", "kv-v2/deleted/team/app")
+    assert [await is_stored(server, each) for each in ("one", "two", "three", "below")] == [False, False, False, True]
+    await server.call("delete", "kv-v2/deleted/team/app/1")
     assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
 
 
-async def test_a_permanent_deletion_includes_what_was_kept_before(server):
-    await write(server, "one")
-    await server.call("delete", "kv-v2/metadata/team/app")
-    await write(server, "two")
+async def test_each_secret_of_one_name_expires_at_its_own_time(server):
+    for name, seconds in ("first", DAY), ("second", 3 * DAY), ("third", 2 * DAY):
+        server.core.config = replace(server.core.config, keep_deleted_for=seconds)
+        await delete_each(server, name)
+    for kept in [False, True, True], [False, True, False]:
+        server.clock.advance(DAY + 1)
+        await server.reap()
+        assert [await is_stored(server, name) for name in ("first", "second", "third")] == kept
+    await server.call("update", "kv-v2/restore/team/app")
+    assert await value(server) == "second"
+
+
+async def test_a_permanent_deletion_spares_what_was_kept_before(server):
+    await delete_each(server, "one")
     server.core.config = replace(server.core.config, keep_deleted_for=0)
-    await server.call("delete", "kv-v2/metadata/team/app")
-    assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
+    await delete_each(server, "two")
+    assert (await is_stored(server, "one"), await is_stored(server, "two")) == (True, False)
 
 
 async def test_a_moved_secret_leaves_nothing_behind(server):
@@ -291,9 +321,22 @@ async def test_filters_of_lists_also_hide_deleted_secrets(server):
     assert (await server.call("list", "kv-v2/deleted/team", token=filtered_token)).data["keys"] == ["app"]
 
 
-async def test_without_the_setting_a_deletion_is_permanent():
-    server = await Server().start(("kv-v2",))
-    await write(server, "one")
-    await server.call("delete", "kv-v2/metadata/team/app")
-    assert not await server.tenant.store.keys(server.tenant.router.get("kv-v2/").prefix, "", 10)
+@pytest.mark.parametrize(("config", "is_kept"), [
+    ({"keep_deleted_for": None}, True),
+    ({"keep_deleted_for": 0}, False),
+    ({"keep_deleted_for": None, "is_dev": True}, False),
+    ({"keep_deleted_for": 30 * DAY, "is_dev": True}, True),
+])  # fmt: skip
+async def test_every_server_but_a_dev_server_keeps_secrets_and_mounts_for_30_days(config, is_kept):
+    server = await Server(**config).start(("kv-v2",))
+    await delete_each(server, "one")
+    assert await is_stored(server, "one") == is_kept
+    await write(server, "two")
+    assert not (await server.call("delete", "sys/mounts/kv-v2")).warnings  # Vault's clients expect the status 204.
+    server.clock.advance(30 * DAY - 1)
+    await server.reap()
+    assert await is_stored(server, "two") == is_kept
+    server.clock.advance(2)
+    await server.reap()
+    assert not await is_stored(server, "two")
     await server.core.stop()

@@ -40,9 +40,7 @@ async def test_a_mount_is_restored_with_its_data_and_settings(server):
     await write(server, "one")
     await server.call("update", "sys/mounts/kv-v2/tune", {"description": "ours", "max_lease_ttl": "1h"})
     before = (await server.call("read", "sys/mounts/kv-v2")).data
-    response = await server.call("delete", "sys/mounts/kv-v2")
-    assert "can be restored until" in response.warnings[0]
-    assert "caveau secrets restore kv-v2/" in response.warnings[0]
+    await server.call("delete", "sys/mounts/kv-v2")
     [(id_, deletion)] = (await server.call("list", "sys/deletions")).data["key_info"].items()
     assert deletion["mount"] == "kv-v2/"
     await server.call("update", f"sys/deletions/{id_}/restore")

@@ -7,7 +7,6 @@ import { navigate } from "../router";
 import { verbatim } from "../translation";
 import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
-import { ReplacedDeletions } from "./replaced-deletions";
 import {
   deleteAllVersions,
   deleteLatestVersion,
@@ -69,12 +68,7 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
       <ConfirmButton
         label={kv.retentionSeconds ? "Delete" : "Delete permanently"}
         action={ifUnchanged(deleteAll)}
-        details={
-          <>
-            {kv.retentionSeconds ? <ReplacedDeletions kv={kv} names={[name]} /> : null}
-            {details}
-          </>
-        }
+        details={details}
         question={`Delete this secret and all its versions? ${describeRetention(kv.retentionSeconds, may.restore)}`}
       />
     );

@@ -7,7 +7,6 @@ import { describeRetention } from "../format";
 import { verbatim } from "../translation";
 import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
-import { ReplacedDeletions } from "./replaced-deletions";
 import { deleteAllVersions, deleteLatestVersion, restoreDeletedSecret, shouldDeleteAllVersions } from "./secrets-api";
 
 interface Props {
@@ -49,12 +48,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
         label={`Delete ${count}`}
         question={`Delete ${verbatim(names.map((name) => name.split("/").pop()).join(", "))}? ${retentionNote}`}
         action={deleteSelected}
-        details={
-          <>
-            {allVersions && kv.retentionSeconds ? <ReplacedDeletions kv={kv} names={names} /> : null}
-            <AffectedProjects paths={names.map((name) => kv.path + name)} action="delete" />
-          </>
-        }
+        details={<AffectedProjects paths={names.map((name) => kv.path + name)} action="delete" />}
       />
     </div>
   );

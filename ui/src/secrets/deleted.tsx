@@ -19,6 +19,13 @@ import { type KvMount, toKvMount } from "./kv";
 
 const MAX_FOLDERS = 1000;
 
+interface DeletedSecret {
+  restorable_until: string;
+  earlier_deletions: number;
+}
+
+const earlierSecrets = (count: number): string => `${count} earlier ${count > 1 ? "secrets" : "secret"} with this name`;
+
 /** List the paths of a mount's restorable deleted secrets, visiting at most MAX_FOLDERS folders. */
 async function listDeletedSecrets(kv: KvMount): Promise<string[]> {
   const paths: string[] = [];
@@ -42,8 +49,8 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
       kv.apiPath("deleted", "new"),
     );
     const lookups = names.slice(0, MAX_ROWS).map(async (name) => {
-      const { restorable_until: until } = await get<{ restorable_until: string }>(kv.encodedApiPath("deleted", name));
-      return { name, until };
+      const deleted = await get<DeletedSecret>(kv.encodedApiPath("deleted", name));
+      return { name, until: deleted.restorable_until, earlier: deleted.earlier_deletions };
     });
     return {
       kv,
@@ -68,8 +75,12 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
             <>
               <TruncationNotice total={count} />
               <ul class="list">
-                {secrets.map(({ name, until }) => (
-                  <ListItem key={name} name={name} subtitle={`Can be restored until ${formatDateTime(until)}`}>
+                {secrets.map(({ name, until, earlier }) => (
+                  <ListItem
+                    key={name}
+                    name={name}
+                    subtitle={`Can be restored until ${formatDateTime(until)}${earlier ? `. Also kept: ${earlierSecrets(earlier)}` : ""}`}
+                  >
                     {mayRestore ? (
                       <Form
                         submitLabel="Restore"
@@ -84,7 +95,7 @@ export function DeletedSecretsPage({ path }: { path: string }): JSX.Element {
                       <ConfirmButton
                         label={`Permanently delete ${verbatim(name)}`}
                         icon={Trash2}
-                        question={`Permanently delete ${verbatim(name)}? This cannot be undone.`}
+                        question={`Permanently delete ${verbatim(name)}${earlier ? ` and ${earlierSecrets(earlier)}` : ""}? This cannot be undone.`}
                         action={() => remove(kv.encodedApiPath("deleted", name)).then(query.reload)}
                       />
                     ) : null}
