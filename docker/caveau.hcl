@@ -12,10 +12,6 @@ listener "tcp" {
 api_addr = "http://127.0.0.1:8200"
 ui       = true
 
-# generate-root and rekey require a token, and recovery keys, which this server has only if you create them.
-# If nobody can log in, reset the password: see "Docker Compose" in docs/server.md.
-enable_unauthenticated_access = []
-
 # Notifications go to CAVEAU_NOTIFY_URLS, if that is set. The container's hostname would mean nothing to their reader.
 notify {
   server_name = "Docker Compose"

@@ -15,6 +15,3 @@ listener "tcp" {
   address     = "0.0.0.0:8200"
   tls_disable = true
 }
-
-# generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
-enable_unauthenticated_access = []

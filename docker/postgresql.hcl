@@ -18,6 +18,3 @@ seal "static" {
   current_key_id = "compose"
   current_key    = "file:///run/caveau/unseal.key"
 }
-
-# generate-root and rekey require a token. If nobody can log in: see "Generate a root token" in docs/seal.md.
-enable_unauthenticated_access = []

@@ -157,9 +157,10 @@ def _conclusion(outcome: Outcome) -> list[str]:
         )
     if outcome.has_loss or outcome.revokes_tokens:
         paragraphs.append(
-            'If nobody can log in, run "caveau operator generate-root", or "caveau setup -new-password" if that '
-            "command installed the server. To replace the repaired data of such a server with a snapshot, run "
-            '"caveau setup -restore=FILE".'
+            'If nobody can log in, run "caveau setup -new-password" if that command installed the server. Otherwise, '
+            'set enable_unauthenticated_access = ["generate-root"] in the configuration before you start the server, '
+            'run "caveau operator generate-root", and remove the setting again. To replace the repaired data of '
+            'a server from "caveau setup" with a snapshot, run "caveau setup -restore=FILE".'
         )
     if RepairResult.REBUILT in outcome.results.values():
         paragraphs.append(REBUILT_NOTE)

@@ -136,7 +136,9 @@ GENERATE_ROOT = Command(
     "generate-root",
     generate_root,
     "Generates a root token. Requires a quorum of unseal key shares, or recovery key shares with "
-    "auto-unseal.\n\nStart with -init, which prints a one-time password (OTP). Then run the command once "
+    "auto-unseal.\nIt also requires a token, unless the server's configuration has "
+    'enable_unauthenticated_access = ["generate-root"].\n\n'
+    "Start with -init, which prints a one-time password (OTP). Then run the command once "
     "for each share. After the\n"
     "last share, the command prints an encoded root token. Decode that token with -decode and -otp. To "
     "encrypt the\n"

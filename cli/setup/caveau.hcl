@@ -18,9 +18,6 @@ $listener}
 api_addr = $address
 ui       = true
 
-# Generating a root token requires a token in addition to the recovery key. If nobody can log in, see docs/home.md,
-# "Forgotten password or lost phone".
-enable_unauthenticated_access = []
 
 # Initial setup of a new server. If nobody can log in, see docs/home.md, "Forgotten password or lost phone".
 initialize "setup" {

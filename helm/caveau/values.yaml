@@ -71,8 +71,7 @@ listenAddress: 0.0.0.0:8200
 # URL advertised to clients; https://NAME.NAMESPACE.svc:8200 if empty.
 apiAddr: ""
 
-# Operations that need only key shares and no token: a list with "generate-root", "rekey", both or neither. If null, a
-# new installation requires a token for both, and an upgrade of an older one leaves both unauthenticated.
+# Operations that need only key shares and no token: a list with "generate-root", "rekey" or both.
 unauthenticatedAccess: null
 
 # Additional server configuration in HCL: see docs/configuration.md. Ignored if server.*.config is set.

@@ -58,21 +58,6 @@ def ineffective_directives(config: ServerConfig) -> Iterator[tuple[str, str]]:
             yield from _non_default_notices(listener, ListenerConfig(), LISTENER, listener.origin)
 
 
-def unauthenticated_access_warning(config: ServerConfig) -> str:
-    """Return a warning if a listener serves generate-root or rekey without a token, and otherwise ""."""
-    served = {
-        "generate-root": any(not listener.disable_unauthed_generate_root_endpoints for listener in config.listeners),
-        "rekey": any(not listener.disable_unauthed_rekey_endpoints for listener in config.listeners),
-    }
-    names = [name for name, is_served in served.items() if is_served and not config.needs_token(name)]
-    if not names:
-        return ""
-    return (
-        f"anyone who can reach this server can start or cancel {' and '.join(names)} without a token, and key shares "
-        "alone complete the operation. To require a token, set enable_unauthenticated_access = []"
-    )
-
-
 def changes_that_need_a_restart(running: ServerConfig, reloaded: ServerConfig) -> list[str]:
     """Return the settings that have changed in the files since the server started, and that SIGHUP does not apply."""
     old, new = running.from_files, reloaded.from_files
@@ -93,7 +78,7 @@ def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
     """Yield a warning for each value that is unsafe or does not behave as written."""
     if config.api_addr and not _URL.match(config.api_addr):
         yield (f"{source}: api_addr: {config.api_addr!r} is not a URL, so clients cannot use it: use https://HOST:PORT")
-    for name in config.enable_unauthenticated_access or ():
+    for name in config.enable_unauthenticated_access:
         if name not in SHARE_OPERATIONS:
             names = " and ".join(SHARE_OPERATIONS)
             yield (

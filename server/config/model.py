@@ -51,7 +51,7 @@ class StorageConfig:
 
 
 SHARE_OPERATIONS = ("rekey", "generate-root")
-"""What holders of key shares can do without a token, unless ``enable_unauthenticated_access`` leaves it out."""
+"""What holders of key shares can do without a token, if ``enable_unauthenticated_access`` lists it."""
 
 PEER = "peer"
 """With this seal, unsealed members of a cluster give the root key to a member that has restarted."""
@@ -332,12 +332,9 @@ class ServerConfig:
     cloud credentials. `"*"` allows all namespaces."""
     plugins_for_all_namespaces: tuple[str, ...] = directive(STRINGS, (), example='["kerberos"]')
     """Names of the [external plugins](vault-plugins.md#namespaces) that every namespace may use."""
-    # Vault 2 requires a token by default. Like older versions, Caveau requires none unless this is set.
-    enable_unauthenticated_access: tuple[str, ...] | None = directive(
-        STRINGS, None, example='["generate-root"]', reloads=True
-    )
-    """Operations that [require only key shares and no token](seal.md#require-a-token-for-rekey-and-generate-root):
-    `"rekey"` and `"generate-root"`. Defaults to both. Set `[]` to always require a token."""
+    enable_unauthenticated_access: tuple[str, ...] = directive(STRINGS, (), example='["generate-root"]', reloads=True)
+    """Operations that [require only key shares and no token](seal.md#rekey-or-generate-root-without-a-token):
+    `"rekey"` and `"generate-root"`."""
 
     @property
     def active_seals(self) -> tuple[SealConfig, ...]:
@@ -352,8 +349,7 @@ class ServerConfig:
 
     def needs_token(self, operation: str) -> bool:
         """Return whether holders of key shares need a token for one of ``SHARE_OPERATIONS``."""
-        unauthenticated = self.enable_unauthenticated_access
-        return unauthenticated is not None and operation not in unauthenticated
+        return operation not in self.enable_unauthenticated_access
 
     def allows_server_credentials(self, namespace: str) -> bool:
         """Return whether mounts in a namespace, such as ``team/``, may use the server's own cloud credentials."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import re
 import sys
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable
 from urllib.parse import unquote
 
 from ...framework.leniency import COMPOSED_HEADER, MISSING_ROUTE, collect_reasons, vault_would_reject
@@ -24,7 +24,6 @@ _MAX_REPORTED_LINES = 100
 _MAX_PIPED_LENGTH = 8000  # characters; a pipe holds 64 KiB, and each line also has a prefix
 _BROKEN_ESCAPE = re.compile(r"%(?![0-9A-Fa-f]{2})")
 _REKEY_PATHS = ("/v1/sys/rekey/init", "/v1/sys/rekey-recovery-key/init")
-_SHARE_OPERATION = re.compile(r"/v1/sys/(generate-root|rekey)(-recovery-key)?/(attempt|init|update|verify)")
 _PATHS_WITHOUT_OPTIONS = re.compile(r"/v1/sys/(health|init|leader|seal-status|unseal)")
 """Vault serves these without reading its request headers."""
 _CREDENTIAL_IN_PATH = re.compile(r"(auth/+token/+(?:lookup|renew|revoke)[\w-]*/+|(?=\b(?:hv[sbr]|[sb])\.[\w-]{20})).+")
@@ -67,11 +66,8 @@ report = Report()
 """Like the log, the report belongs to the process, which can have three nodes."""
 
 
-def compare_with_vault(inner: AnyHandler, opened: Collection[str] = (), *, is_forwarded: bool = False) -> AnyHandler:
-    """Wrap a handler so that it reports what Vault would reject. The node that forwards a request checks its head.
-
-    ``opened`` has the operations that the configuration allows without a token, as it would on Vault.
-    """
+def compare_with_vault(inner: AnyHandler, *, is_forwarded: bool = False) -> AnyHandler:
+    """Wrap a handler so that it reports what Vault would reject. The node that forwards a request checks its head."""
 
     async def handle(request: HttpRequest, *request_id: str) -> HttpResponse:
         if request.headers.get(COMPOSED_HEADER) == "true" or not request.raw_path.lstrip("/").startswith("v1/"):
@@ -80,7 +76,6 @@ def compare_with_vault(inner: AnyHandler, opened: Collection[str] = (), *, is_fo
         with collect_reasons() as reasons:
             if not is_forwarded:
                 _check_head(request, path)
-                _check_token(request, path, opened)
             response = await inner(request, *request_id)
         if reasons and response.status < 400:  # a test notices an error without help
             shown_path = _CREDENTIAL_IN_PATH.sub(r"\1...", path.removeprefix("/v1/"))[:_MAX_PATH_LENGTH]
@@ -88,12 +83,6 @@ def compare_with_vault(inner: AnyHandler, opened: Collection[str] = (), *, is_fo
         return response
 
     return handle
-
-
-def _check_token(request: HttpRequest, path: str, opened: Collection[str]) -> None:
-    match = _SHARE_OPERATION.fullmatch(path)
-    if match and match[1] not in opened and not any(map(request.headers.get, ("X-Vault-Token", "Authorization"))):
-        vault_would_reject(f"{match[1]} needs a token, unless enable_unauthenticated_access lists it")
 
 
 def _check_head(request: HttpRequest, path: str) -> None:

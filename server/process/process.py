@@ -29,7 +29,6 @@ from ...storage.repair.location import location_of
 from ..clock.server_clock import ServerClock
 from ..cluster.ha_lock import HaLock
 from ..config import ConfigError, ServerConfig
-from ..config.ineffective import unauthenticated_access_warning
 from ..core import Core
 from ..sys import usage
 from ..telemetry.tracing import Tracing, tracing
@@ -405,8 +404,6 @@ class _Process:
             await self.dev.open(core)
         elif core.seal.storage_type == "inmem":
             _log.warning('storage "inmem" loses all data when the server stops; use it only for development')
-        if not self.dev and (warning := unauthenticated_access_warning(self.config)):
-            _log.warning("%s", warning)
         if self.dev:
             await self.dev.complete_setup(core, self.start_dev_peer)
         if not self.frontend.is_serving:

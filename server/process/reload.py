@@ -12,7 +12,7 @@ from dataclasses import replace
 from ...framework.host.systemd import notify_systemd
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloadable_settings
-from ..config.ineffective import changes_that_need_a_restart, ineffective_directives, unauthenticated_access_warning
+from ..config.ineffective import changes_that_need_a_restart, ineffective_directives
 from ..core import Core
 from ..http.connection import Handler
 from ..http.listeners import Listener
@@ -62,8 +62,6 @@ async def reload(
     with core.problems.job("reload", "log file").attempt("reload: failed to open the log file"):
         await asyncio.to_thread(logs.reopen)
     core.config = replace(old, **reloadable_settings(new), audits=new.audits)
-    if (warning := unauthenticated_access_warning(core.config)) and warning != unauthenticated_access_warning(old):
-        _log.warning("reload: %s", warning)
     for listener in listeners:
         endpoint = listener.config.type, listener.config.address
         changed = next(

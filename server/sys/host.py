@@ -54,12 +54,13 @@ class HostRoutes(RouteGroup):
         for name in (
             "allow_audit_log_prefixing", "api_addr", "cache_size", "cluster_addr", "cluster_name", "disable_cache",
             "disable_clustering", "enable_response_header_hostname", "enable_response_header_raft_node_id",
-            "enable_unauthenticated_access", "introspection_endpoint", "log_format", "log_level", "log_requests_level",
-            "pid_file", "plugin_directory", "raw_storage_endpoint",
+            "introspection_endpoint", "log_format", "log_level", "log_requests_level", "pid_file",
+            "plugin_directory", "raw_storage_endpoint",
         ):  # fmt: skip
             data[name] = getattr(config, name)
         for name in ("default_lease_ttl", "max_lease_ttl", "default_max_request_duration"):
             data[name] = int(getattr(config, name))
+        data["enable_unauthenticated_access"] = config.enable_unauthenticated_access or None  # as in Vault
         data["enable_ui"] = config.ui
         data["listeners"] = [
             {"type": listener.type, "config": await _sanitized_listener(listener)} for listener in config.listeners
@@ -104,9 +105,6 @@ async def _sanitized_listener(config: ListenerConfig) -> dict[str, Any]:
     if config.tls_acme_domains:  # With these, the UI helps devices to trust the certificate, and recognizes it.
         data["tls_acme_ca_directory"] = config.tls_acme_ca_directory
         data["tls_serial_number"] = await asyncio.to_thread(_read_serial_number, config.tls_cert_file)
-    for name in ("disable_unauthed_generate_root_endpoints", "disable_unauthed_rekey_endpoints"):
-        if getattr(config, name):  # for the UI's warning about operations that need no token
-            data[name] = True
     return data
 
 

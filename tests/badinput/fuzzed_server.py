@@ -65,6 +65,7 @@ user_lockout "all" {
 api_addr = "http://127.0.0.1:$PORT"
 cluster_addr = "https://127.0.0.1:%(cluster)d"
 disable_mlock = true
+enable_unauthenticated_access = ["rekey", "generate-root"]
 ui = true
 """
 

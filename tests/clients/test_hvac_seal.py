@@ -150,7 +150,7 @@ def test_rotating_the_encryption_key_starts_a_new_term(unsealed: UnsealedServer)
 
 
 def test_rekey_replaces_the_unseal_keys(unsealed: UnsealedServer) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     assert sys.read_rekey_progress()["started"] is False
     start = sys.start_rekey(secret_shares=4, secret_threshold=3)
     assert (start["started"], start["n"], start["t"], start["required"]) == (True, 4, 3, THRESHOLD)
@@ -171,7 +171,7 @@ def test_rekey_replaces_the_unseal_keys(unsealed: UnsealedServer) -> None:
 
 @pytest.mark.not_vault  # Vault requires a request body that hvac does not send.
 def test_rekey_can_be_cancelled_and_checks_its_nonce(unsealed: UnsealedServer) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     start = sys.start_rekey(secret_shares=1, secret_threshold=1)
     with pytest.raises(InvalidRequest):
         sys.rekey(unsealed.keys[0], nonce="11111111-2222-3333-4444-555555555555")
@@ -184,7 +184,7 @@ def test_rekey_can_be_cancelled_and_checks_its_nonce(unsealed: UnsealedServer) -
 
 
 def test_rekey_with_verification_keeps_the_old_keys_until_the_new_ones_are_proven(unsealed: UnsealedServer) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     start = sys.start_rekey(secret_shares=3, secret_threshold=2, require_verification=True)
     assert start["verification_required"] is True
     result = sys.rekey_multi(unsealed.keys, nonce=start["nonce"])
@@ -202,7 +202,7 @@ def test_rekey_with_verification_keeps_the_old_keys_until_the_new_ones_are_prove
 
 
 def test_verified_rekey_activates_the_new_keys(unsealed: UnsealedServer) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     start = sys.start_rekey(secret_shares=3, secret_threshold=2, require_verification=True)
     result = sys.rekey_multi(unsealed.keys, nonce=start["nonce"])
     assert sys.rekey_verify_multi(result["keys"], nonce=result["verification_nonce"])["complete"] is True
@@ -212,12 +212,12 @@ def test_verified_rekey_activates_the_new_keys(unsealed: UnsealedServer) -> None
 
 
 def test_generating_a_root_token_needs_a_quorum_and_the_otp(unsealed: UnsealedServer, new_server: Server) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     assert sys.read_root_generation_progress()["started"] is False
     start = sys.start_root_token_generation()
     assert (start["started"], start["progress"], start["required"]) == (True, 0, THRESHOLD)
     assert len(start["otp"]) == start["otp_length"]
-    assert unsealed.anonymous.generate_root_status["nonce"] == start["nonce"]
+    assert unsealed.root.generate_root_status["nonce"] == start["nonce"]
     assert sys.generate_root(unsealed.keys[0], start["nonce"])["progress"] == 1
 
     result = sys.generate_root(unsealed.keys[1], start["nonce"])
@@ -232,7 +232,7 @@ def test_generating_a_root_token_needs_a_quorum_and_the_otp(unsealed: UnsealedSe
 
 
 def test_generating_a_root_token_can_be_cancelled(unsealed: UnsealedServer) -> None:
-    sys = unsealed.anonymous.sys
+    sys = unsealed.root.sys
     start = sys.start_root_token_generation()
     with pytest.raises(InvalidRequest):
         sys.start_root_token_generation()

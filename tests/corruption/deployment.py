@@ -42,6 +42,7 @@ listener "tcp" {{
 }}
 api_addr = "http://{host}:8200"
 cluster_addr = "https://{host}:8201"
+enable_unauthenticated_access = ["generate-root"]
 """
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from pathlib import Path
 
 import pytest
@@ -30,13 +29,3 @@ def test_the_list_of_advisories_agrees_with_the_markers():
     assert len(rows) > 40
     assert {name for ids in rows for name in ids} == marked.keys()
     assert [ids for ids in rows if not set.intersection(*(marked[name] for name in ids))] == []
-
-
-def test_every_example_configuration_requires_a_token_for_key_share_operations():
-    files = [*ROOT.glob("docker/*.hcl"), ROOT / "cli/setup/caveau.hcl"]
-    examples = [(file.name, file.read_text()) for file in files]
-    for page in (ROOT / "README.md", *ROOT.glob("docs/*.md")):
-        examples += [(page.name, block) for block in page.read_text().split("```")[1::2]]
-    complete = [(name, text) for name, text in examples if re.search(r'storage"?:? [{"].*listener', text, re.DOTALL)]
-    assert len(complete) > 10
-    assert [name for name, text in complete if not re.search(r'enable_unauthenticated_access"? ?[=:] \[\]', text)] == []

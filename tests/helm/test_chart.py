@@ -440,13 +440,13 @@ def test_commands_in_the_notes_exist(values, shown, capsys):
     ("values", "upgrade", "expected"),
     [
         (NONE, False, ()),
-        (TLS, True, None),
+        (TLS, True, ()),
         (TLS | {"unauthenticatedAccess": []}, True, ()),
         (TLS | {"unauthenticatedAccess": ["generate-root"]}, True, ("generate-root",)),
         (TLS | {"extraConfig": 'enable_unauthenticated_access = ["rekey"]'}, False, ("rekey",)),
     ],
 )
-def test_only_new_installations_require_a_token_for_key_share_operations(values, upgrade, expected, tmp_path):
+def test_key_share_operations_need_a_token_unless_the_values_list_them(values, upgrade, expected, tmp_path):
     text = render(values, upgrade=upgrade)["ConfigMap/caveau"]["data"]["caveau.hcl"]
     assert text.count("enable_unauthenticated_access") <= 1
     assert config(text, tmp_path).enable_unauthenticated_access == expected

@@ -8,7 +8,7 @@ import pytest
 import yaml
 from caveau.tests.support.kube_apiserver import kube_apiserver
 
-from .rendered import CHART, config, helm_environment
+from .rendered import CHART, helm_environment
 
 pytestmark = pytest.mark.long
 
@@ -48,20 +48,6 @@ def test_a_key_from_a_rendering_with_cluster_access_stays_in_the_next_one(cluste
     for secret in secrets:
         cluster("POST", "/api/v1/namespaces/test/secrets", secret)
     assert [secret["data"] for secret in yaml.safe_load_all(helm(*arguments))] == [secret["data"] for secret in secrets]
-
-
-def test_an_upgrade_neither_opens_nor_closes_key_share_operations(cluster, helm, tmp_path):
-    def setting_after(command, *values):
-        helm(command, "caveau", "--set=tls.secretName=own", *values)
-        text = cluster("GET", "/api/v1/namespaces/test/configmaps/caveau")["data"]["caveau.hcl"]
-        return config(text, tmp_path).enable_unauthenticated_access
-
-    assert setting_after("install") == ()
-    assert setting_after("upgrade", "--set=unauthenticatedAccess={generate-root}") == ("generate-root",)
-    assert setting_after("upgrade") == ()
-    # Like the configuration of an older release, this one lacks the chart's own setting.
-    assert setting_after("upgrade", '--set=extraConfig=enable_unauthenticated_access = ["rekey"]') == ("rekey",)
-    assert setting_after("upgrade") is None
 
 
 def test_an_upgrade_that_needs_other_volumes_changes_nothing(cluster, helm, capfd):

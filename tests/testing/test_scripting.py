@@ -145,11 +145,9 @@ def test_a_static_role_is_seeded_without_a_lease(tmp_path):
             assert (response["data"], response["lease_id"]) == (credentials["data"], "")
 
 
-def test_the_status_of_generate_root_without_a_token_is_logged(caveau):
-    for token in (caveau.token, ""):
-        assert send(caveau, "GET", "sys/generate-root/attempt", headers={"X-Vault-Token": token}).ok
-        lines = caveau.write("sys/dev/vault-warnings", {})["warnings"]
-        assert ["generate-root needs a token" in line for line in lines] == ([] if token else [True])
+def test_a_dev_server_needs_a_token_for_generate_root_as_vault_does(caveau):
+    assert send(caveau, "GET", "sys/generate-root/attempt").ok
+    assert not send(caveau, "GET", "sys/generate-root/attempt", headers={"X-Vault-Token": ""}).ok
 
 
 @pytest.mark.slow

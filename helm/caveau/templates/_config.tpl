@@ -1,13 +1,8 @@
 {{/*
-The server configuration. The chart adds enable_unauthenticated_access unless the user's configuration sets it. An
-upgrade adds it only if the chart wrote it before, so that the procedure for generating a root token never changes
-silently.
+The server configuration, with the value unauthenticatedAccess unless the user's configuration has that setting.
 */}}
 {{- define "caveau.config" -}}
 {{- $config := include "caveau.baseConfig" . -}}
-{{- $marker := "# Set by the chart: see the value unauthenticatedAccess." -}}
-{{- $existing := lookup "v1" "ConfigMap" (include "caveau.namespace" .) (include "caveau.fullname" .) -}}
-{{- $managed := or (include "caveau.isNew" .) (contains $marker (dig "data" "caveau.hcl" "" $existing)) -}}
 {{- $chosen := kindIs "slice" .Values.unauthenticatedAccess -}}
 {{- $access := toJson (default list .Values.unauthenticatedAccess) -}}
 {{- if regexMatch "(?m)^[^#\n]*enable_unauthenticated_access" $config -}}
@@ -16,10 +11,8 @@ silently.
 {{- else if hasPrefix "{" (trim $config) -}}
 {{- if $chosen }}{{ fail "unauthenticatedAccess: set enable_unauthenticated_access in your JSON configuration instead" }}{{ end -}}
 {{- $config -}}
-{{- else if or $chosen $managed -}}
-{{- printf "%s\n\n%s\nenable_unauthenticated_access = %s" $config $marker $access -}}
 {{- else -}}
-{{- $config -}}
+{{- printf "%s\n\nenable_unauthenticated_access = %s" $config $access -}}
 {{- end -}}
 {{- end }}
 

@@ -26,7 +26,6 @@ from ...config import (
     load,
     split_address,
 )
-from ...config.ineffective import unauthenticated_access_warning
 from ...http.listeners import Listener
 from ...http.listening_sockets import AddressInUse
 from ...maintenance.apply.entry import ConfigFilesError
@@ -61,7 +60,6 @@ def run(paths: Collection[str], skip: Collection[str] = (), *, thorough: bool = 
     else:
         storage.check(root.add("Check Storage"), config, use_seal="autounseal" not in skip)
     _check_seal(root, config, skip)
-    _check_unauthenticated_access(root.add("Check Unauthenticated Access"), config)
     _check_output_files(root.add("Check Log Files"), config)
     if config.plugin_directory:
         _check_plugins(root.add("Check Plugins"), config)
@@ -179,14 +177,6 @@ async def _probe_seal(seal: SealGroup) -> Mapping[str, str]:
         return (await seal.check_health(wrapped)).failures
     finally:
         await seal.close()
-
-
-def _check_unauthenticated_access(result: Check, config: ServerConfig) -> None:
-    if warning := unauthenticated_access_warning(config):
-        # This is the server's default, so it must not fail the scripts that run diagnose before each start.
-        result.status, result.message, result.advisory = WARNING, f"{warning[0].upper()}{warning[1:]}.", True
-    else:
-        result.message = "generate-root and rekey require a token."
 
 
 def _check_output_files(result: Check, config: ServerConfig) -> None:

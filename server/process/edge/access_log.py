@@ -45,7 +45,7 @@ def with_dev_checks(inner: AnyHandler, config: ServerConfig, *, is_forwarded: bo
         return inner
     from ..dev_leniency import compare_with_vault
 
-    return compare_with_vault(inner, config.enable_unauthenticated_access or (), is_forwarded=is_forwarded)
+    return compare_with_vault(inner, is_forwarded=is_forwarded)
 
 
 def _with_header(inner: Handler, header: str, value: str) -> Handler:

@@ -12,7 +12,7 @@ import pytest
 from caveau.cli import mfa_prompt, terminal
 from caveau.framework.totp import Totp
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
-from caveau.tests.support.peers import caveau_server_sealed
+from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server_sealed
 
 pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
@@ -22,7 +22,7 @@ RECOVERY_CODE = r"(?m)^  (\w{4}-\w{4}-\w{4}-\w{4})$"
 @pytest.fixture(scope="module")
 def initialized():
     """A server with userpass: a client with its root token, and its unseal key."""
-    with caveau_server_sealed() as running:
+    with caveau_server_sealed(CAVEAU_CONFIG + 'enable_unauthenticated_access = ["generate-root"]') as running:
         root = hvac.Client(url=running.address)
         keys = root.sys.initialize(1, 1)
         root.sys.submit_unseal_key(keys["keys"][0])

@@ -79,21 +79,3 @@ def test_validate_config_warns_of_addresses_that_this_machine_does_not_have(cave
     result = caveau("operator", "validate-config", f"-config={config}")
     assert result.code == 0
     assert "[ warning ] Check Addresses: " in result.out
-
-
-@pytest.mark.parametrize(
-    ("top", "listener", "expected"),
-    [
-        ("", "", "can start or cancel generate-root and rekey without a token"),
-        ('enable_unauthenticated_access = ["rekey"]', "", "can start or cancel rekey without a token"),
-        ("", "disable_unauthed_rekey_endpoints = true", "can start or cancel generate-root without a token"),
-        ("enable_unauthenticated_access = []", "", "generate-root and rekey require a token"),
-    ],
-)
-def test_unauthenticated_operations_are_reported_but_exit_with_0(caveau, config, top, listener, expected):
-    config.write_text(config.read_text().replace("tls_disable", f"{listener}\n tls_disable") + top)
-    result = caveau("operator", "diagnose", f"-config={config}", *SKIP_FLAGS)
-    (line,) = (line for line in result.out.splitlines() if "Check Unauthenticated Access" in line)
-    assert expected in line
-    assert ("[ warning ]" in line) is ("without a token" in expected)
-    assert result.code == 0

@@ -377,7 +377,7 @@ async def test_each_device_is_timed(only):
 ])  # fmt: skip
 async def test_a_root_token_or_new_shares_are_returned_only_if_the_response_is_recorded(only, start, settings):
     server, device = only
-    nonce, write = (await server.call("update", f"sys/{start}", settings, "")).data["nonce"], device.write
+    nonce, write = (await server.call("update", f"sys/{start}", settings)).data["nonce"], device.write
 
     def write_only_requests(entries):
         if any(json.loads(entry)["type"] == "response" for entry in entries):
@@ -386,6 +386,4 @@ async def test_a_root_token_or_new_shares_are_returned_only_if_the_response_is_r
 
     device.write = write_only_requests
     with pytest.raises(AuditFailed):
-        await server.call(
-            "update", f"sys/{start.partition('/')[0]}/update", {"key": server.keys[0], "nonce": nonce}, ""
-        )
+        await server.call("update", f"sys/{start.partition('/')[0]}/update", {"key": server.keys[0], "nonce": nonce})

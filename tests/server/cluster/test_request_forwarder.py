@@ -43,10 +43,12 @@ async def test_a_standby_audits_the_same_requests_as_the_active_node(tmp_path):
         await active.ask("POST", "sys/audit/file", {"type": "file", "options": {"file_path": str(tmp_path / "log")}})
         assert (await standby.ask("GET", "team/sys/metrics")).status == 400
         assert (await standby.ask("GET", "sys/rekey/init")).status == 200
+        assert (await standby.ask("GET", "sys/seal-status")).status == 200
         await standby.core.audit.close()
         log = await asyncio.to_thread((tmp_path / "log").read_text)
         assert "sys/metrics" in log
-        assert "sys/rekey/init" not in log  # like every endpoint that is public even while sealed
+        assert "sys/rekey/init" in log
+        assert "sys/seal-status" not in log  # like every endpoint that is public even while sealed
 
 
 @only_real

@@ -38,8 +38,9 @@ READERS = [
 def test_each_directive_is_used_or_reported_as_having_no_effect(config, reasons):
     text = "\n".join(file.read_text() for file in READERS)
     unread = {field.name for field in fields(config) if not re.search(rf"[.\"]{field.name}\b", text)}
-    # These are read through idle_seconds and allows_server_credentials.
-    assert unread - set(reasons) <= {"from_files", "http_idle_timeout", "namespaces_with_server_credentials"}
+    # These are read through idle_seconds, needs_token and allows_server_credentials.
+    indirect = {"http_idle_timeout", "enable_unauthenticated_access", "namespaces_with_server_credentials"}
+    assert unread - set(reasons) <= {"from_files", *indirect}
     assert set(reasons) <= {field.name for field in fields(config)}
 
 

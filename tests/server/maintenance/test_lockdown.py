@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+from dataclasses import replace
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, StoreError
@@ -256,6 +257,7 @@ async def test_a_lease_without_a_stored_token_is_revoked_in_a_child_namespace(se
 async def test_a_pending_lockdown_cannot_be_disturbed_without_permission(server, target):
     if target != "rekey":
         await restart(server, static_seal("a"), migrate=True)
+    server.core.config = replace(server.core.config, enable_unauthenticated_access=("rekey",))
     started = await start(server)
     wrong_share = {"key": "ab" * 32, "nonce": started["verification_nonce"]}
     for token in ("", await server.token(["default"])):

@@ -368,17 +368,10 @@ def test_sighup_reloads_certificates_level_headers_and_log_file(start, tmp_path,
     assert run.end() == 0
 
 
-@pytest.mark.parametrize("setting", ["", "enable_unauthenticated_access = []"])
-def test_the_log_warns_if_key_share_operations_need_no_token(start, tmp_path, setting):
-    run = start(config(tmp_path / "server.hcl", setting)).started()
-    assert run.end() == 0
-    assert ("generate-root and rekey without a token" in run.log) is (not setting)
-
-
 def test_sighup_reenables_unauthenticated_generate_root(start, tmp_path):
     """The operators have lost every token, and the server requires one to generate a root token."""
     file = tmp_path / "server.hcl"
-    run = start(config(file, "enable_unauthenticated_access = []")).started()
+    run = start(config(file)).started()
     port = port_of(run)
 
     def put(path: str, **body: Any) -> dict:

@@ -40,9 +40,9 @@ async def auto():
 TWO_OF_TWO = {"secret_shares": 2, "secret_threshold": 2}
 
 
-@pytest.mark.parametrize(("base", "by_token"), [("rekey-recovery-key", False), ("rotate/recovery", True)])
-async def test_recovery_shares_are_replaced(auto, base, by_token):
-    token = auto.root if by_token else ""
+@pytest.mark.parametrize("base", ["rekey-recovery-key", "rotate/recovery"])
+async def test_recovery_shares_are_replaced(auto, base):
+    token = auto.root
     attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO, token)
     assert (attempt["required"], attempt["t"], attempt["n"]) == (2, 2, 2)
     share = {"nonce": attempt["nonce"], "key": auto.shares[0]}
@@ -58,9 +58,9 @@ async def test_recovery_shares_are_replaced(auto, base, by_token):
     assert not (await auto.call("read", f"{base}/init", token=token))["started"]
 
 
-@pytest.mark.parametrize(("base", "by_token"), [("rekey-recovery-key", False), ("rotate/recovery", True)])
-async def test_new_recovery_shares_take_effect_after_verification(auto, base, by_token):
-    token = auto.root if by_token else ""
+@pytest.mark.parametrize("base", ["rekey-recovery-key", "rotate/recovery"])
+async def test_new_recovery_shares_take_effect_after_verification(auto, base):
+    token = auto.root
     attempt = await auto.call("update", f"{base}/init", TWO_OF_TWO | {"require_verification": True}, token)
     for share in auto.shares[:2]:
         new = await auto.call("update", f"{base}/update", {"nonce": attempt["nonce"], "key": share}, token)
@@ -83,12 +83,12 @@ async def test_rotations_need_a_token_and_the_two_kinds_do_not_mix(auto):
     ):
         with pytest.raises(PermissionDenied):
             await auto.call(op, f"rotate/recovery/{step}", TWO_OF_TWO)
-    await auto.call("update", "rekey-recovery-key/init", TWO_OF_TWO)
-    assert not (await auto.call("read", "rekey/init"))["started"]
+    await auto.call("update", "rekey-recovery-key/init", TWO_OF_TWO, auto.root)
+    assert not (await auto.call("read", "rekey/init", token=auto.root))["started"]
     assert (await auto.call("read", "rotate/recovery/init", token=auto.root))["started"]
 
 
 async def test_a_shamir_seal_has_no_recovery_shares(server):
     for op, step in (("read", "init"), ("update", "init"), ("delete", "init"), ("read", "verify")):
         with pytest.raises(InvalidRequest, match="recovery rekeying not supported"):
-            await server.call(op, f"sys/rekey-recovery-key/{step}", token="")
+            await server.call(op, f"sys/rekey-recovery-key/{step}")

@@ -1,4 +1,4 @@
-"""What key share holders can do without a token, and how ``enable_unauthenticated_access`` restricts it."""
+"""What key share holders can do without a token, and how ``enable_unauthenticated_access`` allows it."""
 
 from __future__ import annotations
 
@@ -23,14 +23,15 @@ async def started(*unauthenticated: str) -> Server:
 
 @pytest.fixture
 async def closed():
-    server = await started()
+    server = await Server().start()
     yield server
     await server.core.stop()
 
 
 @pytest.mark.advisory("HCSEC-2026-08", "CVE-2026-5807")
 @pytest.mark.parametrize(("setting", "opened"), [
-    (None, {"rekey", "generate-root"}), ((), set()), (("rekey",), {"rekey"}), (("generate-root",), {"generate-root"}),
+    (("rekey", "generate-root"), {"rekey", "generate-root"}), ((), set()), (("rekey",), {"rekey"}),
+    (("generate-root",), {"generate-root"}),
 ])  # fmt: skip
 async def test_only_what_is_configured_needs_no_token(setting, opened):
     server = await Server(enable_unauthenticated_access=setting).start()
@@ -115,9 +116,11 @@ async def test_without_a_token_the_nonce_cancels_a_rekey_operation():
 
 
 @pytest.mark.advisory("HCSEC-2025-11", "CVE-2025-4656", "CVE-2025-52894")
-async def test_where_nothing_is_configured_no_nonce_is_needed(server):
-    await server.call("update", "sys/rekey/init", NEW_SHARE, token="")
+async def test_by_default_only_a_token_cancels_a_rekey(server):
+    nonce = (await server.call("update", "sys/rekey/init", NEW_SHARE)).data["nonce"]
+    with pytest.raises(PermissionDenied):
+        await server.call("delete", "sys/rekey/init", {"nonce": nonce}, token="")
     with pytest.raises(InvalidRequest, match="incorrect nonce"):
-        await server.call("delete", "sys/rekey/init", {"nonce": "that of another operation"}, token="")
-    await server.call("delete", "sys/rekey/init", token="")
-    assert not (await server.call("read", "sys/rekey/init", token="")).data["started"]
+        await server.call("delete", "sys/rekey/init", {"nonce": "that of another operation"})
+    await server.call("delete", "sys/rekey/init")
+    assert not (await server.call("read", "sys/rekey/init")).data["started"]

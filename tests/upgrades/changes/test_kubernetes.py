@@ -102,20 +102,6 @@ def test_a_lease_is_revoked_after_its_kubernetes_namespace_was_deleted(api, clus
     assert api.call("POST", "sys/leases/lookup", lease).status == 400
 
 
-@compared_with(V0_7)
-def test_only_a_repeated_installation_closes_key_share_operations(release, request):
-    def is_closed(values):
-        command = "helm", "template", "caveau", root / "helm/caveau", "--is-upgrade", f"--set={values}"
-        return b"enable_unauthenticated_access = []" in subprocess.check_output(command)
-
-    require("helm")
-    root = ROOT if release.is_current else request.getfixturevalue("releases")[release.name] / "caveau"
-    assert not is_closed("seal.generate=true")
-    result = is_closed("seal.generate=true,setup.enabled=true")  # Helm counts the attempt after a failed hook as this.
-    with release.fixed():
-        assert result
-
-
 @pytest.fixture
 def helm_test_passes(release, request, tmp_path):
     """Make one attempt of the release's ``helm test``, with these addresses for the Service and the first pod."""

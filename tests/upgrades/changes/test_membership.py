@@ -85,24 +85,22 @@ def test_a_lockdown_needs_hashed_tokens_and_a_token_to_cancel_it(release, nodes,
     assert start_lockdown(nodes).ok
     cancelled = api.call("DELETE", "sys/rekey/init", token="")
     api.require("DELETE", "sys/rekey/init")
-    api.write("sys/rekey/init", ONE_SHARE, "")
-    api.require("DELETE", "sys/rekey/init", token="")
     api.write("sys/auth/token/tune", {"audit_non_hmac_response_keys": ["id"]})
     for reply in (cancelled, start_lockdown(nodes)):
         with release.fixed():
             assert not reply.ok
 
 
-def test_holders_verify_a_lockdown_without_a_token_but_others_cannot_disturb_them(release, nodes):
+def test_a_wrong_share_does_not_disturb_the_verification_of_a_lockdown(release, nodes):
     def verify(key):
-        nonce = api.require("GET", "sys/rekey/verify", token="").body["nonce"]
-        return api.call("POST", "sys/rekey/verify", {"key": key, "nonce": nonce}, "")
+        nonce = api.require("GET", "sys/rekey/verify").body["nonce"]
+        return api.call("POST", "sys/rekey/verify", {"key": key, "nonce": nonce})
 
     api = nodes.first
     new = api.write("sys/lockdown", {"keys": [nodes.key], "secret_shares": 2, "secret_threshold": 2}).data
     assert verify(new["keys"][0]).ok
     assert not verify("ab" * 33).ok
-    progress = api.require("GET", "sys/rekey/verify", token="").body["progress"]
+    progress = api.require("GET", "sys/rekey/verify").body["progress"]
     assert [verify(key) for key in new["keys"][progress:]][-1].body["complete"]
     assert api.accepts(new["root_token"])
     with release.fixed():

@@ -10,7 +10,6 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import type { SealStatus } from "../dashboard/seal-status";
 import { SEAL_PATH } from "./paths";
-import { UnauthenticatedOperationsWarning } from "./unauthenticated-operations";
 
 /** Shows the seal status and a button that seals the server. */
 export function SealPage(): JSX.Element {
@@ -28,7 +27,6 @@ export function SealPage(): JSX.Element {
         text="Seal"
         description="A sealed server does not serve requests. Its data stays encrypted, even for someone with access to the disk."
       />
-      <UnauthenticatedOperationsWarning />
       <QueryResult query={query}>
         {({ status, maySeal }) => {
           const isShamir = !status.recovery_seal;

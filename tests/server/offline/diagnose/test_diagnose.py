@@ -64,7 +64,7 @@ def find_checks(report: Check, name: str) -> list[Check]:
 
 
 def test_a_valid_configuration_passes(diagnosed):
-    report = diagnosed(text="enable_unauthenticated_access = []")
+    report = diagnosed()
     assert [(check.name, check.message) for _, check in report.walk() if check.status in ("warn", "error")] == []
     assert report.worst == "ok"
     assert find_checks(report, "Check Autounseal Encryption")[0].status == "skipped"

@@ -5,7 +5,7 @@ import base64
 import shutil
 import sqlite3
 from contextlib import closing, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from caveau.framework.errors import CaveauError
 from caveau.server.offline.repair.run import Declined
@@ -43,6 +43,7 @@ async def damaged_keys(server):
 
 
 async def generate_root_token(server):
+    server.core.config = replace(server.core.config, enable_unauthenticated_access=("generate-root",))
     attempt = (await server.call("update", "sys/generate-root/attempt", token="")).data
     body = {"key": server.keys[0], "nonce": attempt["nonce"]}
     encoded = (await server.call("update", "sys/generate-root/update", body, "")).data["encoded_token"]

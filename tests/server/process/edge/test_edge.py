@@ -323,11 +323,11 @@ async def test_listeners_can_disable_rekey_and_generate_root(server):
     async with serving(server, disable_unauthed_rekey_endpoints=True) as http:
         for path in ("rekey/init", "rekey/update", "rekey/verify", "rekey-recovery-key/init"):
             assert (await http.request("POST", f"/v1/sys/{path}", {"key": "00"}, token="")).status == 405
-        assert (await http.request("GET", "/v1/sys/generate-root/attempt", token="")).status == 200
+        assert (await http.request("GET", "/v1/sys/generate-root/attempt")).status == 200
     async with serving(server, disable_unauthed_generate_root_endpoints=True) as http:
         for path in ("generate-root", "generate-root/attempt", "generate-root/update"):
             assert (await http.request("POST", f"/v1/sys/{path}", {"key": "00"}, token="")).status == 405
-        assert (await http.request("GET", "/v1/sys/rekey/init", token="")).status == 200
+        assert (await http.request("GET", "/v1/sys/rekey/init")).status == 200
 
 
 async def test_snapshot_read_and_recover_parameters_are_rejected(server):
