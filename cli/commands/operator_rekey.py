@@ -1,6 +1,6 @@
 """``operator rekey`` and ``operator rotate-keys``: replace the key shares.
 
-The first uses Vault's endpoints. The second uses OpenBao's, which require a token. The protocol is the same.
+The first uses Vault's endpoints. The second uses OpenBao's. The protocol is the same.
 """
 
 from __future__ import annotations
@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from .. import terminal, values
+from ..client import ClientError
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -40,6 +41,14 @@ _STATUS_DEFAULTS: dict[str, Any] = {
 _VERIFY_STATUS_DEFAULTS: dict[str, Any] = {"nonce": "", "started": False, "t": 0, "n": 0, "progress": 0}
 
 _LEAK_ADVICE = 'Tokens stay valid. If the old keys have leaked, run "caveau operator lockdown".'
+_LOST_SHARES_ADVICE = (
+    "If nobody has received the new keys, the old keys are still valid: cancel the operation with -cancel, and start "
+    "again."
+)
+_UNCONFIRMED_ADVICE = (
+    "It is not known whether the new keys are valid, so keep both the old and the new ones. If -status still shows "
+    "this operation, the old keys are valid: cancel it with -cancel, and start again."
+)
 
 REKEY_API = RekeyApi(
     "rekey", "PUT",
@@ -75,15 +84,21 @@ def run_operation(run: Invocation, api: RekeyApi) -> int:
 def _init(run: Invocation, api: RekeyApi, base: str) -> int:
     """Start a rekey and print its status, with a warning if the new keys will not be PGP-encrypted."""
     keys = read_pgp_keys(run, "pgp-keys")
-    body = {
+    body: dict[str, Any] = {
         "secret_shares": run.flags.get_int("key-shares"),
         "secret_threshold": run.flags.get_int("key-threshold"),
         "pgp_keys": keys or None,
         "backup": run.flags.get_bool("backup"),
         "require_verification": run.flags.get_bool("verify"),
     }
+    if base == ROTATE_API.base["recovery"]:
+        body["verify_delivery"] = True  # A server without recovery keys returns the first ones immediately.
     with run.on_error(f"Error initializing {api.noun}"):
-        run.client.request(api.init_method, f"{base}/init", body=body)  # some servers return no body here
+        response = run.client.request_secret(api.init_method, f"{base}/init", body=body)  # may have no body
+    if (result := (response or {}).get("data") or {}).get("complete"):
+        requested = {"n": body["secret_shares"], "t": body["secret_threshold"]}
+        return _deliver_keys(run, api, requested | {"verification_required": body["require_verification"]}, result)
+    with run.on_error(f"Error initializing {api.noun}"):
         status = run.client.request_data("GET", f"{base}/init")
     if run.is_table:
         print()
@@ -108,15 +123,58 @@ def _submit_share(run: Invocation, api: RekeyApi, base: str, verify: bool) -> in
     if api is ROTATE_API:
         line = f"{'rotation verification' if verify else 'rotation'} nonce: {nonce}"
     share, nonce = share_argument(run, line, nonce)
-    with run.on_error("Error posting unseal key"):
-        result = run.client.request_data(
-            "PUT", f"{base}/{'verify' if verify else 'update'}", body={"key": share, "nonce": nonce}
-        )
+    body: dict[str, Any] = {"key": share, "nonce": nonce}
+    if not verify:
+        # Sent with every share, because another holder's share can make this one the last. Requesting verification
+        # in -init would leave Vault's CLI, if it submits the last share, with keys that never become valid.
+        body["verify_delivery"] = True
+    try:
+        with run.on_error("Error posting unseal key"):
+            result = run.client.request_data("PUT", f"{base}/{'verify' if verify else 'update'}", body=body)
+    except CommandError:
+        if not verify and _awaits_verification(run, base):
+            terminal.error("\n" + terminal.wrap(_LOST_SHARES_ADVICE))
+        raise
     if result.get("complete"):
-        return _print_verified(run, result) if verify else run.print_once(lambda: _show_keys(run, status, result))
+        return _print_verified(run, result) if verify else _deliver_keys(run, api, status, result)
     with run.on_error(f"Error getting {api.noun} status"):
         status = run.client.request_data("GET", f"{base}/{part}")
     return _show_status(run, status, verify)
+
+
+def _awaits_verification(run: Invocation, base: str) -> bool:
+    """Return whether the server has created new shares that are not valid yet. False if it cannot be reached."""
+    try:
+        return bool(run.client.request_data("GET", f"{base}/init").get("verification_nonce"))
+    except ClientError:
+        return False
+
+
+def _deliver_keys(run: Invocation, api: RekeyApi, status: dict[str, Any], result: dict[str, Any]) -> int:
+    """Print the new shares. If the server waits only for their delivery, then activate them by sending them back."""
+    awaits_delivery = result.get("verification_required") and not status.get("verification_required")
+    if not awaits_delivery:
+        return run.print_once(lambda: _show_keys(run, result) or _show_advice(run, status, result))
+    nonce = result.pop("verification_nonce")
+    result["verification_required"] = False  # Scripts must not start a verification of their own.
+    if api is ROTATE_API:
+        result["verification_nonce"] = ""
+    if run.print_once(lambda: _show_keys(run, result)):
+        raise CommandError("The new keys are not valid, because printing them failed. Use -cancel, and start again.", 1)
+    client = run.client.with_settings(retries=0)  # the server would reject a share that it has already counted
+    try:
+        with run.on_error("Error activating the new keys"):
+            for share in result["keys"][: status["t"]]:
+                verified = client.request_data("PUT", f"{api.path(run)}/verify", body={"key": share, "nonce": nonce})
+            if not verified.get("complete"):
+                raise CommandError("The server has not activated the new keys.")
+    except BaseException:
+        terminal.error(terminal.wrap(_UNCONFIRMED_ADVICE))
+        raise
+    if not run.is_table:
+        for warning in verified.get("warnings") or []:
+            terminal.warn(terminal.wrap(warning))
+    return _show_advice(run, status, result | {"warnings": verified.get("warnings")})
 
 
 def _cancel(run: Invocation, api: RekeyApi, path: str) -> int:
@@ -176,8 +234,7 @@ def _show_status(run: Invocation, status: dict[str, Any], verify: bool) -> int:
     return run.print_table([(title, values.to_text(value)) for title, value in rows])
 
 
-def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) -> int:
-    """Print the new key shares of a completed rekey, and what to do with them."""
+def _show_keys(run: Invocation, result: dict[str, Any]) -> int:
     if not run.is_table:
         return run.print_data(result)
     fingerprints = result.get("pgp_fingerprints") or []
@@ -187,7 +244,14 @@ def _show_keys(run: Invocation, status: dict[str, Any], result: dict[str, Any]) 
             lines.append(f"Key {number} fingerprint: {fingerprints[number - 1]}; value: {key}")
         else:
             lines.append(f"Key {number}: {key}")
-    lines += ["", f"Operation nonce: {result.get('nonce', '')}", ""]
+    return run.echo("\n".join([*lines, "", f"Operation nonce: {result.get('nonce', '')}"]))
+
+
+def _show_advice(run: Invocation, status: dict[str, Any], result: dict[str, Any]) -> int:
+    """In the table format, print whether the new shares are valid, and what to do with them."""
+    if not run.is_table:
+        return 0
+    lines = [""]
     shares, threshold = status.get("n"), status.get("t")
     if result.get("verification_required"):
         lines.append(terminal.wrap(
@@ -269,7 +333,9 @@ REKEY = Command(
     "then run the\n"
     'command once for each share. If KEY is omitted, the command prompts for the share. If KEY is "-", '
     "the share is\n"
-    f"read from standard input.\n\n{_LEAK_ADVICE}\n\n"
+    "read from standard input. The old shares stay valid until the command has printed the new ones.\n\n"
+    'It also requires a token, unless the server\'s configuration has enable_unauthenticated_access = ["rekey"].\n\n'
+    f"{_LEAK_ADVICE}\n\n"
     "    $ caveau operator rekey -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rekey",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,
@@ -277,8 +343,8 @@ REKEY = Command(
 
 ROTATE_KEYS = Command(
     "rotate-keys", lambda run: run_operation(run, ROTATE_API),
-    'Replaces the unseal keys. This command works like "caveau operator rekey", but uses authenticated '
-    "API\nendpoints, so you must be logged in.\n\n"
+    'Replaces the unseal keys. This command works like "caveau operator rekey", but uses the '
+    "endpoints of\nOpenBao, which always require a token.\n\n"
     "    $ caveau operator rotate-keys -init -key-shares=5 -key-threshold=3\n"
     "    $ caveau operator rotate-keys",
     usage="[options] [KEY]", arity=Arity(0, 1), flags=_FLAGS, formats=True,

@@ -27,6 +27,7 @@ from .shares import (
     ShareConfig,
     check_nonce,
     decode_share,
+    encrypt_shares,
     format_shares,
     split_key,
     validate_share_config,
@@ -60,6 +61,10 @@ class _Operation:
     verify_nonce: str = ""
     activate: Callable[[bytes], Awaitable[list[str]]] | None = None
     share_hashes: frozenset[bytes] = field(default=frozenset(), repr=False)
+    delivered_shares: Mapping[bytes, bytes] = field(default_factory=dict, repr=False)
+    """The new shares, by the form in which ``update`` has returned them, if only their delivery is to be verified."""
+    pending_entries: Mapping[str, bytes] = field(default_factory=dict, repr=False)
+    """The backup of those shares, which must not replace that of the valid ones before they are activated."""
 
     @property
     def fingerprints(self) -> list[str] | None:
@@ -109,12 +114,13 @@ class Rekey:
         pgp_keys: Sequence[str] = (),
         backup: bool = False,
         require_verification: bool = False,
+        verify_delivery: bool = False,
         by_token: bool = False,
     ) -> dict[str, Any]:
         """Handle ``PUT .../init``: start an operation, and return its status.
 
         ``by_token`` is whether the request was authorized by a token's policies. If there are no recovery shares yet,
-        that is sufficient, and the response contains the first shares.
+        that is sufficient, and the response contains the first shares. ``verify_delivery`` is as in ``update``.
         """
         self.check_supported()
         if backup and not pgp_keys:
@@ -139,7 +145,7 @@ class Rekey:
         if by_token and self._kind == "recovery" and not (await self._core.required_config()).shares:
             async with self._core.unsealed():
                 try:
-                    return await self._issue_shares(operation)
+                    return await self._issue_shares(operation, verify_delivery=verify_delivery)
                 except BaseException:
                     self.cancel()  # there are no shares that could complete it
                     raise
@@ -186,11 +192,14 @@ class Rekey:
             )
         self.cancel()
 
-    async def update(self, key: str = "", nonce: str = "") -> dict[str, Any]:
+    async def update(self, key: str = "", nonce: str = "", *, verify_delivery: bool = False) -> dict[str, Any]:
         """Handle ``PUT .../update``: add a share of the current key.
 
         Returns the status, or the new shares after the last required one. The new shares are valid immediately, or with
         ``require_verification`` after enough of them were passed to ``verify``.
+
+        With ``verify_delivery``, the client that submits the last share requests that verification for itself, so
+        that a lost response changes nothing. It may pass the new shares to ``verify`` without decrypting them.
         """
         share = decode_share(key)
         async with self._core.unsealed():
@@ -208,7 +217,7 @@ class Rekey:
                 "failed to read root key" if self._core.uses_shamir else "recovery key verification failed"
             )
             await self._core.authorize(operation.collector.combine("failed to compute root key"), failure_message)
-            return await self._issue_shares(operation)
+            return await self._issue_shares(operation, verify_delivery=verify_delivery)
 
     async def verify_status(self) -> dict[str, Any]:
         """Handle ``GET .../verify``."""
@@ -222,6 +231,7 @@ class Rekey:
             if not operation.secret:
                 raise InvalidRequest("no rekey in progress")
             check_nonce(nonce, operation.verify_nonce, "this verify operation")
+            share = operation.delivered_shares.get(share, share)
             # This may need no token, and a wrong share in the collector would restart the verification of a lockdown.
             if self.is_lockdown and hashlib.sha256(share).digest() not in operation.share_hashes:
                 raise InvalidRequest(_WRONG_SHARES_MESSAGE)
@@ -235,7 +245,8 @@ class Rekey:
             except InvalidRequest:
                 self._restart_verification(operation)
                 raise
-            return {"nonce": operation.verify_nonce, "complete": True} | await self._activate_key(operation, {})
+            activation = await self._activate_key(operation, operation.pending_entries)
+            return {"nonce": operation.verify_nonce, "complete": True} | activation
 
     async def cancel_verify(self) -> dict[str, Any]:
         """Handle ``DELETE .../verify``: discard the shares passed to ``verify``. They can be passed again."""
@@ -279,11 +290,16 @@ class Rekey:
         operation.collector.clear()
         operation.verify_nonce = str(uuid4())
 
-    async def _issue_shares(self, operation: _Operation) -> dict[str, Any]:
+    async def _issue_shares(self, operation: _Operation, *, verify_delivery: bool = False) -> dict[str, Any]:
         """Generate the new key and return its shares. Activate the key now, unless verification is required."""
         secret = os.urandom(KEY_SIZE)
-        shares = [] if self._without_shares else split_key(secret, operation.config, operation.pgp_keys)
+        plain_shares = [] if self._without_shares else split_key(secret, operation.config)
+        shares = encrypt_shares(plain_shares, operation.pgp_keys)
         entries = {self._backup_key: _serialize_backup(operation, shares)} if operation.backup else {}
+        if verify_delivery and shares and not operation.verify:
+            operation.verify = True
+            operation.delivered_shares = dict(zip(shares, plain_shares, strict=True))
+            operation.pending_entries, entries = entries, {}
         response = {
             "nonce": operation.nonce,
             "complete": True,
@@ -303,7 +319,8 @@ class Rekey:
                     self.cancel()
                     response["warnings"] = [f"{unknown.cause}. {_KEEP_BOTH_WARNING}"]
                 return response
-            await self._core.physical.commit(self._encrypt_entries(entries))
+            if entries:
+                await self._core.physical.commit(self._encrypt_entries(entries))
         except BaseException:
             operation.secret = b""
             raise

@@ -53,13 +53,17 @@ def validate_share_config(config: ShareConfig, pgp_keys: Sequence[str], label: s
         raise InvalidRequest(f"invalid {label} configuration: {error}") from None
 
 
-def split_key(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey]) -> list[bytes]:
-    """Split ``secret`` into shares, which are encrypted if there are PGP keys. A single share is the secret itself. PGP
-    messages contain the share in hex, as in Vault."""
-    parts = shamir.split(secret, config.shares, config.threshold) if config.shares > 1 else [secret]
-    if pgp_keys:
-        return [key.encrypt(part.hex().encode()) for key, part in zip(pgp_keys, parts, strict=True)]
-    return parts
+def split_key(secret: bytes, config: ShareConfig, pgp_keys: Sequence[PgpKey] = ()) -> list[bytes]:
+    """Split ``secret`` into shares, which are encrypted if there are PGP keys. A single share is the secret itself."""
+    shares = shamir.split(secret, config.shares, config.threshold) if config.shares > 1 else [secret]
+    return encrypt_shares(shares, pgp_keys)
+
+
+def encrypt_shares(shares: list[bytes], pgp_keys: Sequence[PgpKey]) -> list[bytes]:
+    """Encrypt each share for its holder, if there are PGP keys. A PGP message has the share in hex, as in Vault."""
+    if not pgp_keys:
+        return shares
+    return [key.encrypt(share.hex().encode()) for key, share in zip(pgp_keys, shares, strict=True)]
 
 
 def format_shares(shares: Sequence[bytes]) -> dict[str, list[str]]:

@@ -1,5 +1,5 @@
 """``sys/rekey/*`` and ``sys/rekey-recovery-key/*`` create new key shares, authorised by the current ones. OpenBao's
-``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` are the same operations, but require a token.
+``sys/rotate/root/*`` and ``sys/rotate/recovery/*`` are the same operations, but always require a token.
 
 The first path of each pair is for unseal keys, the second for recovery keys. Recovery keys only authorise operations,
 and exist on servers with auto-unseal.
@@ -14,7 +14,6 @@ from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest, Sealed
 from ...framework.vault_types import json_integer_problem
 from ..access.requests.request import CoreRequest
-from ..config import ServerConfig
 from ..mounts.route_groups import RouteGroup
 from ..seal.rekey import Rekey, rotate_status
 from .seal import PGP_KEYS, ShareParams, supplied_params
@@ -22,6 +21,7 @@ from .seal import PGP_KEYS, ShareParams, supplied_params
 _SHARE_AUTH_OPTIONS: Final[Mapping[str, Any]] = {
     "auth": False, "sealed": True, "by_shares": "rekey", "setting": "disable_unauthed_rekey_endpoints",
 }  # fmt: skip
+_VERIFY_DELIVERY: Final = "If this response has new shares, activate them only after they were sent back to verify."
 
 
 class RekeyParams(Params):
@@ -31,6 +31,11 @@ class RekeyParams(Params):
     pgp_keys: Annotated[tuple[str, ...], Field(PGP_KEYS)] = ()
     backup: Annotated[bool, Field("Keep the encrypted shares for retrieval.")] = False
     require_verification: Annotated[bool, Field("Activate the new shares only after verification.")] = False
+    verify_delivery: Annotated[bool, Field(_VERIFY_DELIVERY)] = False
+
+
+class UpdateParams(ShareParams):
+    verify_delivery: Annotated[bool, Field(_VERIFY_DELIVERY)] = False
 
 
 class CancelParams(Params):
@@ -41,7 +46,6 @@ class RekeyRoutes(RouteGroup):
     rekey: Rekey
     rekey_recovery: Rekey
     is_sealed: Callable[[], bool]
-    config: Callable[[], ServerConfig]
 
     def _rekey_operation(self, req: CoreRequest) -> Rekey:
         """Return the rekey operation for unseal keys or recovery keys, depending on the path. Raises Sealed if the
@@ -70,22 +74,21 @@ class RekeyRoutes(RouteGroup):
     async def cancel_rekey(self, req: CoreRequest, p: CancelParams) -> None:
         """Cancel a rekey operation.
 
-        If ``enable_unauthenticated_access`` is configured, a request without a token needs the nonce in the first ten
-        minutes.
+        A request without a token needs the nonce in the first ten minutes.
         """
         rekey = self._rekey_operation(req)
         if _is_rotate_path(req):
             rekey.cancel()
             return
         rekey.check_supported()
-        needs_nonce = self.config().enable_unauthenticated_access is not None and req.token is None
-        rekey.cancel_with_nonce(p.nonce, needs_nonce=needs_nonce)
+        rekey.cancel_with_nonce(p.nonce, needs_nonce=req.token is None)
 
     @update("rekey/update", "rekey-recovery-key/update", **_SHARE_AUTH_OPTIONS, writes=False)
     @update("rotate/root/update", "rotate/recovery/update", writes=False, not_in_vault=True)
-    async def update_rekey(self, req: CoreRequest, p: ShareParams) -> Response:
+    async def update_rekey(self, req: CoreRequest, p: UpdateParams) -> Response:
         """Submit one current key share. Once the threshold is reached, the response contains the new shares."""
-        return _status_response(req, await self._rekey_operation(req).update(_key_share(req, p), p.nonce))
+        status = await self._rekey_operation(req).update(_key_share(req, p), p.nonce, verify_delivery=p.verify_delivery)
+        return _status_response(req, status)
 
     @read("rekey/verify", "rekey-recovery-key/verify", **_SHARE_AUTH_OPTIONS)
     @read("rotate/root/verify", "rotate/recovery/verify", not_in_vault=True)

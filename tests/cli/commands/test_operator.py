@@ -144,7 +144,7 @@ def test_key_shares_are_prompted_for_and_never_printed(caveau: Runner, monkeypat
         monkeypatch.setenv("VAULT_ADDR", stub.address)
         result = caveau("operator", "rekey")
         assert result.out.startswith("Rekey operation nonce: n-1\n\nKey 1: bmV3\n\nOperation nonce: n-1\n")
-        assert stub.requests[1].body == {"key": "hidden-share", "nonce": "n-1"}
+        assert stub.requests[1].body == {"key": "hidden-share", "nonce": "n-1", "verify_delivery": True}
 
 
 def test_a_share_on_the_command_line_needs_the_nonce(caveau: Runner, monkeypatch: pytest.MonkeyPatch) -> None:

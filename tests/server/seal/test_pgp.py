@@ -98,3 +98,20 @@ async def test_the_cost_of_every_key_is_checked(node: Node, alice: PgpUser, monk
         await node.open()
     with pytest.raises(InvalidRequest, match="too slow"):
         await operations[use]()
+
+
+async def test_the_delivery_of_encrypted_shares_is_verified_without_decrypting_them(node: Node, alice: PgpUser) -> None:
+    keys = await node.open()
+    status = await node.rekey.init(secret_shares=2, secret_threshold=2, pgp_keys=[alice.public] * 2, backup=True)
+    for key in keys[: status["required"]]:
+        result = await node.rekey.update(key, status["nonce"], verify_delivery=True)
+    with pytest.raises(InvalidRequest, match="no backed-up keys"):  # they are not valid yet
+        await node.rekey.backup()
+    for message in result["keys"]:
+        verified = await node.rekey.verify(message, result["verification_nonce"])
+    assert verified["complete"]
+    assert list((await node.rekey.backup())["keys"].values()) == [result["keys"]]
+    await node.core.seal()
+    for message in result["keys"]:
+        status = await node.core.unseal(alice.read(bytes.fromhex(message)))
+    assert not status["sealed"]
