@@ -19,7 +19,7 @@ from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ....framework.toolkit.intact_reads import get_intact, is_stored
 from .records import CARRYOVER_KEY, STATUS_PREFIX, UNKNOWN_KEYS, Status, ledger_key
-from .target import time_in_name
+from .target import INCOMPLETE_SUFFIX, time_in_name
 
 _MAX_SUPERSEDED = 1000
 
@@ -30,6 +30,7 @@ class FileLedger(StoredRecord):
 
     destination: str = ""
     files: tuple[str, ...] = ()
+    """In the order in which they were stored."""
     unrecorded_until: float = 0.0
     """Release 0.7.0 has stored files up to this time, which the next listing takes over."""
     newer: tuple[str, ...] = ()
@@ -48,6 +49,8 @@ class FileLedger(StoredRecord):
     """The time of the newest regular snapshot that the schedule has deleted."""
     superseded: tuple[str, ...] = later_field((), ignorable=True)
     """Unrecorded files that are known to be older than the data, whatever the clock says. They are not reported."""
+    unconfirmed: tuple[str, ...] = later_field((), ignorable=True)
+    """The ``files`` that were not stored successfully, or not yet. Such a file may exist, and be damaged."""
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -66,6 +69,12 @@ class FileLedger(StoredRecord):
     def unrecorded(self) -> tuple[str, ...]:
         """This cluster's files in the destination that are not in ``files``."""
         return self.newer
+
+    @property
+    def last_good(self) -> str:
+        """The complete snapshot that was stored last, whatever the clock said. It is empty if there is none."""
+        good = (name for name in self.files if name not in self.unconfirmed and not name.endswith(INCOMPLETE_SUFFIX))
+        return ["", *good][-1]
 
     def superseding(self, files: Iterable[str]) -> FileLedger:
         return replace(self, superseded=tuple(dict.fromkeys((*self.superseded, *files)))[-_MAX_SUPERSEDED:])

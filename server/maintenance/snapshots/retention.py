@@ -126,21 +126,27 @@ class Retention:
         """Record a file that is about to be stored. Raises StoreError if it must not be stored there."""
         ledger, url = self.of(schedule.name), destination.url(schedule.file_prefix)
         if ledger.destination != url:  # the names stay, because the owner may have moved the files there
-            ledger = FileLedger(url, ledger.files, reports_foreign=True, restored_at=ledger.restored_at)
+            ledger = FileLedger(
+                url, ledger.files, reports_foreign=True, restored_at=ledger.restored_at, unconfirmed=ledger.unconfirmed
+            )
             self.update(schedule.name, ledger)
         if isinstance(destination, LocalDirectory) and self.mount_point(schedule.name) and not destination.mount_point:
             await destination.check_same_disk(ledger.mount_point, (*ledger.files, *ledger.unrecorded))
         await self.note_mount_point(schedule, destination)
-        self.record(schedule, file)
+        self.record(schedule, file, is_confirmed=False)
 
     async def note_mount_point(self, schedule: Schedule, destination: Target) -> None:
         if isinstance(destination, LocalDirectory) and self._data:  # any number of nodes can share PostgreSQL
             mount_point = await destination.separate_mount_point(self._data.directory) if self._is_single() else ""
             self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
 
-    def record(self, schedule: Schedule, file: str) -> None:
+    def record(self, schedule: Schedule, file: str, *, is_confirmed: bool) -> None:
         ledger = self.of(schedule.name)
-        self.update(schedule.name, replace(ledger, files=tuple(dict.fromkeys((*ledger.files, file)))))
+        earlier = [name for name in ledger.files if name != file]
+        unconfirmed = [name for name in ledger.unconfirmed if name in earlier]
+        if not is_confirmed:
+            unconfirmed.append(file)
+        self.update(schedule.name, replace(ledger, files=(*earlier, file), unconfirmed=tuple(unconfirmed)))
         if not schedule.retain:  # such a schedule never lists its files
             self._limit_unseen(schedule, listed=())
 
@@ -159,13 +165,13 @@ class Retention:
         self.update(schedule.name, replace(ledger, files=tuple(name for name in ledger.files if name != file)))
 
     async def delete(self, schedule: Schedule, destination: Target, file: str, cluster_id: str) -> None:
-        """Delete a recorded file, unless another schedule or server has stored it too. Raises StoreError.
+        """Delete a recorded file, unless it is the last good one, or another schedule or server has stored it too.
 
-        The ledger lists another server's file if our upload of that name has failed, or was overwritten. The name of a
-        missing file stays, because it may be on a disk that is away, or on another node.
+        Raises StoreError. The ledger lists another server's file if our upload of that name has failed, or was
+        overwritten. The name of a missing file stays, because it may be on a disk that is away, or on another node.
         """
         ledger = self.of(schedule.name)
-        if file not in ledger.files:
+        if file not in ledger.files or file == ledger.last_good:
             return
         is_shared = file in self._files_of(self.ledgers.keys() - {schedule.name}, ledger.destination)
         is_ours = not is_shared and await destination.cluster_id(self._clock, file) in (None, "", cluster_id)
@@ -221,15 +227,16 @@ class Retention:
     def expired(self, schedule: Schedule, own: Collection[str], newest: str) -> list[str]:
         """Return the files in ``own`` that are beyond ``retain``. ``newest`` is the last one that was stored.
 
-        The newest complete snapshot is always kept. Files from before a restore, and a latest one that was left behind,
-        stay until they are ``retain`` intervals old. Counting alone would not protect them, because a restore makes the
-        schedule due immediately.
+        The newest complete snapshot is always kept, and an unconfirmed file displaces none. Files from before a
+        restore, and a latest one that was left behind, stay until they are ``retain`` intervals old. Counting alone
+        would not protect them, because a restore makes the schedule due immediately.
         """
         names = _oldest_first(own, newest)
-        regular = [name for name in names if not name.endswith(LATEST_SUFFIX)]
+        confirmed = [name for name in names if name not in self.of(schedule.name).unconfirmed]
+        regular = [name for name in confirmed if not name.endswith(LATEST_SUFFIX)]
         if len(regular) < schedule.retain:
             return []
-        complete = [name for name in names if not name.endswith(INCOMPLETE_SUFFIX)]
+        complete = [name for name in confirmed if not name.endswith(INCOMPLETE_SUFFIX)]
         now, restored_at = self._clock.time(), self.of(schedule.name).restored_at
         # A file from the second of the restore is usually the first one after it.
         undone = [name for name in complete if time_in_name(name) < int(restored_at)]

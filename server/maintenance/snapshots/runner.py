@@ -155,9 +155,10 @@ class Runner:
         is_on_schedule = status.due == status.started + schedule.interval and not (status.errors or status.incomplete)
         if not (schedule.retain and is_on_schedule and status.is_due(now)):
             return
+        ledger = self._retention.of(schedule.name)
         current = {
             name
-            for name in self._retention.of(schedule.name).files
+            for name in {*ledger.files} - {*ledger.unconfirmed}
             if 0 <= now - time_in_name(name) < schedule.interval and is_regular(name)
         }
         with contextlib.suppress(CaveauError):  # the snapshot reports what is wrong with the destination
@@ -325,7 +326,7 @@ class Runner:
         _log.info("the snapshot %r was stored at %s", schedule.name, destination.url(stored))
         if stored != name:  # an incomplete snapshot has another name than the claimed one
             retention.forget(schedule, name)
-            retention.record(schedule, stored)
+        retention.record(schedule, stored, is_confirmed=True)
         return stored, incomplete
 
     async def _can_prune_without_snapshot(self, schedule: Schedule) -> bool:

@@ -112,11 +112,12 @@ async def test_a_requested_snapshot_that_fails_is_retried_after_a_boot_with_a_wr
     assert len(await home.run(3600)) == 4
 
 
-async def test_a_damaged_upload_replaces_no_snapshot_after_a_boot_with_a_wrong_clock(tmp_path):
-    class Truncating(dict):
-        def __setitem__(self, key, content):
-            super().__setitem__(key, content[:-100])
+class Truncating(dict):
+    def __setitem__(self, key, content):
+        super().__setitem__(key, content[:-100])
 
+
+async def test_a_damaged_upload_replaces_no_snapshot_after_a_boot_with_a_wrong_clock(tmp_path):
     async with on_disk("sqlite", tmp_path / "data", notices_jumps=True) as server, serving_bucket() as bucket:
         home = Home(server, tmp_path)
         await configure(server, **in_bucket(bucket, interval=DAY, retain=1, keep_latest=False))
@@ -129,6 +130,31 @@ async def test_a_damaged_upload_replaces_no_snapshot_after_a_boot_with_a_wrong_c
         for seconds in (60, 3600, DAY):
             await home.run(seconds)
         assert good < {*bucket.objects}
+
+
+@pytest.mark.parametrize("is_first_upload_damaged", [True, False])
+async def test_the_last_good_upload_stays_although_its_name_is_the_oldest(tmp_path, is_first_upload_damaged):
+    async with on_disk("sqlite", tmp_path / "data", notices_jumps=True) as server, serving_bucket() as bucket:
+        home = Home(server, tmp_path)
+        await configure(server, **in_bucket(bucket, interval=DAY, retain=1, keep_latest=False))
+        await home.run()
+        if is_first_upload_damaged:
+            bucket.objects = Truncating(bucket.objects)
+        await home.run(DAY)
+        earlier, bucket.objects = {*bucket.objects}, dict(bucket.objects)
+        await home.reboot(off=60, clock_error=-1000 * DAY)
+        (last_good,) = {*bucket.objects} - earlier
+        bucket.full = True
+        server.clock.step(1000 * DAY)
+        for seconds in (60, 3600, DAY, 3600):
+            await home.run(seconds)
+            if is_first_upload_damaged:
+                assert not max(earlier).endswith((await status(server))["last_snapshot_url"].rpartition("/")[2])
+        assert last_good in bucket.objects
+        bucket.full = False
+        await home.run(3600)
+        assert len(bucket.objects) == 1
+        assert min(bucket.objects) > max(earlier)
 
 
 async def test_a_jump_makes_a_snapshot_due_if_that_of_the_interval_is_gone(home):
