@@ -27,6 +27,7 @@ _ADVICE_FOR_MEMBERS = (
     "directory aside, and join it again. Only if all other nodes are permanently lost, run this command with "
     "-without-peers."
 )
+_NO_REVOCATION = 'No token was revoked. To revoke all tokens of a cluster, run "caveau operator lockdown".'
 
 
 def repair(run: Invocation) -> int:
@@ -37,7 +38,8 @@ def repair(run: Invocation) -> int:
     try:
         outcome = steps.repair(_build_request(run))
     except steps.HasPeers as error:
-        return run.echo(terminal.wrap(f"{error}. {_ADVICE_FOR_MEMBERS}"))
+        revocation = f" {_NO_REVOCATION}" if run.flags.get_bool("revoke-tokens") else ""
+        raise CommandError(terminal.wrap(f"{error}. {_ADVICE_FOR_MEMBERS}{revocation}"), 1) from error
     except steps.Declined as error:
         raise CommandError(terminal.wrap(f"Nothing was changed. {error}"), 1) from error
     except (CaveauError, ConfigError) as error:
@@ -190,7 +192,7 @@ REPAIR = Command(
     "You can specify the data directory instead of the configuration. However, the command needs the configuration\n"
     "or the unseal keys to find damage inside entries, and to replace lost ones:\n\n"
     "    $ caveau operator repair -keys-file=keys.txt /var/lib/caveau/data\n\n"
-    "A member of a cluster needs no repair, because it gets good data from its peers.",
+    "A member of a cluster gets good data from its peers, so the command changes nothing there, and fails.",
     usage="[options] [DIRECTORY]",
     arity=Arity(0, 1),
     http=False,
@@ -217,7 +219,7 @@ REPAIR = Command(
             "With auto-unseal, recreate the stored recovery key from your recovery keys, even if it is not damaged. "
             "Use this flag if you provided a wrong recovery key in an earlier repair.",
         ),
-        Flag("revoke-tokens", "bool", "Revoke all tokens when the server is next unsealed, without prompting."),
+        Flag("revoke-tokens", "bool", "Revoke all tokens and leases at the next unseal, without prompting."),
         Flag(
             "snapshot",
             "string",

@@ -18,7 +18,6 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.toolkit.intact_reads import get_intact
-from ..mounts.layout import ROOT
 from ..seal.rekey import Rekey
 from ..seal.shares import ShareConfig
 from ..seal.unseal import SealCore
@@ -80,23 +79,28 @@ class Lockdown:
         return await self._raft_ca.retire_leaked_ca() if self._raft_ca else []
 
 
+async def revoke_all_credentials(namespaces: Namespaces) -> None:
+    """Revoke all tokens, and schedule the revocation of all leases. Call this before serving requests."""
+    from ..access.leases.revocations import PREFIX_LEASES_KIND
+    from ..identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
+
+    async def revoke_leases(txn: View) -> None:
+        """Revoking the tokens is not enough, because no stored token owns the leases of an orphan batch token."""
+        for folder in await txn.list("namespaces/"):  # also those of namespaces whose record is damaged
+            namespaces.expiry_index.add(txn, f"namespaces/{folder}", namespaces.clock.time(), PREFIX_LEASES_KIND, "")
+
+    await namespaces.store.run(revoke_leases)
+    await revoke_after_repair(namespaces.store, namespaces.tokens)
+
+
 async def finish_lockdown(namespaces: Namespaces) -> None:
     """Revoke all tokens and replace the OIDC keys if a lockdown is pending. Call this before serving requests."""
     store, tokens = namespaces.store, namespaces.tokens
     if (token_hash := await get_intact(store, PENDING_KEY)) is None:
         return
     from ..access.leases.lease import LOCKDOWN_TIME_KEY
-    from ..access.leases.revocations import PREFIX_LEASES_KIND
     from ..access.tokens.entry import ROOT_PATH, TokenEntry
-    from ..identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
     from ..identity.oidc_schedule import replace_leaked_keys
-
-    async def revoke_leases(txn: View) -> None:
-        """Revoking the tokens is not enough, because no stored token owns the leases of a forged batch token."""
-        now = namespaces.clock.time()
-        txn.put(LOCKDOWN_TIME_KEY, str(now).encode())
-        for namespace in (ROOT, *namespaces.tree.live.values()):
-            namespaces.expiry_index.add(txn, namespace.prefix, now, PREFIX_LEASES_KIND, "")
 
     async def add_root_token(txn: View) -> None:
         entry = TokenEntry(
@@ -105,8 +109,8 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
         tokens.adopt(txn, entry._replace(key=token_hash.decode()))
         txn.delete(PENDING_KEY)
 
-    await store.run(revoke_leases)
-    await revoke_after_repair(store, tokens)
+    await store.change({LOCKDOWN_TIME_KEY: str(namespaces.clock.time()).encode()})
+    await revoke_all_credentials(namespaces)
     await replace_leaked_keys(store)
     await store.run(add_root_token)  # last, so that a working root token proves that the lockdown is complete
     _log.warning("a lockdown has replaced the keys, and revoked all tokens")

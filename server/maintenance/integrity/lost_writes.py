@@ -18,6 +18,7 @@ from ....framework.problems import AdvanceNotice
 from ....storage.health import StorageHealth
 from ....storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from ....storage.repair.location import Location
+from ..lockdown import revoke_all_credentials
 
 if TYPE_CHECKING:
     from ...namespaces.namespaces import Namespaces
@@ -118,9 +119,7 @@ class LostWrites:
         """Revoke the credentials of all users if a repair has requested it. Call this before serving any request."""
         if self._alarm is None or not self._alarm.revoke_tokens:
             return
-        from ...identity.credentials import revoke_after_repair  # a sealed server does not import the identity engine
-
-        await revoke_after_repair(namespaces.store, namespaces.tokens)
+        await revoke_all_credentials(namespaces)
         await self._store(replace(self._alarm, revoke_tokens=False))
         _log.warning("all tokens were revoked, as requested by `caveau operator repair -revoke-tokens`")
 

@@ -6,8 +6,9 @@ import subprocess
 import hvac
 import pytest
 from caveau.cli import terminal
+from caveau.storage.raft.interface import Server
 from caveau.tests.server.offline.repair.conftest import record_history
-from caveau.tests.storage.repair.stores import overwrite
+from caveau.tests.storage.repair.stores import ALONE, overwrite, write_raft
 from caveau.tests.support.peers import CAVEAU, free_port, server_at
 from caveau.tests.support.waiting import until
 
@@ -75,3 +76,14 @@ def test_an_older_policy_needs_consent(tmp_path, caveau, monkeypatch, consent):
         monkeypatch.setattr(terminal, "confirm", lambda question: "consent" in question)
         repaired = caveau(*command, str(location.path), typed="")
     assert (repaired.code, history.stored(location)[key]) == (0, history.entries[key])
+
+
+@pytest.mark.parametrize("flags", [(), ("-revoke-tokens",)])
+def test_the_command_fails_on_a_member_of_a_cluster(tmp_path, caveau, flags):
+    history = record_history(tmp_path)
+    servers = (*ALONE, Server("two", "127.0.0.1:8203"))
+    directory = write_raft(tmp_path / "data", history.batches[:20], servers=servers)
+    result = caveau("operator", "repair", *flags, str(directory))
+    message = " ".join(result.err.split())
+    assert (result.code, "Nothing was changed" in message) == (1, True)
+    assert ("operator lockdown" in message) == bool(flags)

@@ -14,6 +14,7 @@ from caveau.storage.seals.group import SealGroup
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.oidc.test_revoke_all import revoke_all
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.server.seal.test_migration import static_seal
 from caveau.tests.server.seal.test_old_keys import LoggingStore
@@ -238,7 +239,8 @@ async def test_the_password_resets_come_after_the_task_that_would_revoke_their_i
     assert tasks.index("user lost-phone") < tasks.index("user reset-password")
 
 
-async def test_a_lease_without_a_stored_token_is_revoked_in_a_child_namespace(server):
+@pytest.mark.parametrize("command", ["lockdown", "repair"])
+async def test_a_lease_without_a_stored_token_is_revoked_in_a_child_namespace(server, tmp_path, command):
     await server.call("update", "sys/namespaces/team")
     await server.call("update", "team/sys/mounts/ssh", {"type": "ssh"})
     await server.call("update", "team/ssh/roles/a", {"key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8"})
@@ -246,11 +248,14 @@ async def test_a_lease_without_a_stored_token_is_revoked_in_a_child_namespace(se
     token = await server.token(**BATCH | {"policies": ["ssh"]})
     first, second = [(await server.call("update", "team/ssh/creds/a", {"ip": "10.0.0.1"}, token)).data for _ in "12"]
     await server.call("update", "team/ssh/verify", {"otp": first["key"]})
-    await lock_down(server)
+    await (lock_down(server) if command == "lockdown" else revoke_all(server, tmp_path))
+    server.clock.advance(1)
+    later = (await server.call("update", "team/ssh/creds/a", {"ip": "10.0.0.1"})).data
     (team,) = (namespaces := server.core.namespaces).tree.live.values()
     await (await namespaces.tenant(team)).expiry.reap(server.clock.time())
     with pytest.raises(InvalidRequest, match="OTP not found"):
         await server.call("update", "team/ssh/verify", {"otp": second["key"]})
+    await server.call("update", "team/ssh/verify", {"otp": later["key"]})
 
 
 @pytest.mark.parametrize("target", ["rekey", "rekey-recovery-key"])
