@@ -15,7 +15,7 @@ from typing import Any
 from ...framework.batches import Batcher
 from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.engine import Context, System
+from ...framework.engine import Context
 from ...framework.errors import Conflict, InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
@@ -35,11 +35,6 @@ class DeletedRoutes(SecretTransfer):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._copy_locks = NamedLocks()  # by path
-
-    @property
-    def _system(self) -> System:
-        assert self.context.system is not None
-        return self.context.system
 
     async def delete_with_history(self, req: Request, path: str) -> bool:
         """Delete a secret with its history, retaining a copy for the configured period. Return whether it existed."""
@@ -65,7 +60,7 @@ class DeletedRoutes(SecretTransfer):
                 await self._remove(view, abandoned)
             retained = Retained(path, secret, until, await recycle_bin.make_room(view, path), is_partial)
             recycle_bin.save_latest(view, retained)
-            self._system.schedule(view, until, retained.task_id)
+            self.system.schedule(view, until, retained.task_id)
             return retained
 
         async def begin_or_resume(view: View) -> tuple[Retained, list[str]] | None:
@@ -75,8 +70,8 @@ class DeletedRoutes(SecretTransfer):
             retained = await _partial_copy(view, path)
             if retained is None or retained.secret != secret:
                 return await begin(view, is_partial=True), [*secret.versions]
-            self._system.unschedule(view, retained.until, retained.task_id)
-            self._system.schedule(view, until, retained.task_id)
+            self.system.unschedule(view, retained.until, retained.task_id)
+            self.system.schedule(view, until, retained.task_id)
             recycle_bin.save_latest(view, retained := retained._replace(until=until))
             copied = set(await recycle_bin.version_keys(view, path))
             return retained, [number for number in secret.versions if retained.version_key(number) not in copied]
@@ -95,11 +90,11 @@ class DeletedRoutes(SecretTransfer):
             _put_versions(storage, await begin(storage, is_partial=False), texts)
             return
         async with self._copy_locks(path):
-            if (begun := await self._system.transact(begin_or_resume)) is None:
+            if (begun := await self.system.transact(begin_or_resume)) is None:
                 raise Conflict(_CHANGED)
             retained, remaining = begun
             while remaining:
-                remaining = await self._system.transact(partial(copy, retained, remaining))
+                remaining = await self.system.transact(partial(copy, retained, remaining))
             # This read makes the deletion conflict with any later change of the copy.
             if remaining is None or await storage.get(LATEST_PREFIX + path) != retained.encode():
                 raise Conflict(_CHANGED)
@@ -220,7 +215,7 @@ class DeletedRoutes(SecretTransfer):
 
         async def purge(req: Request, _: Any) -> None:
             for retained in await recycle_bin.remove_all(req.storage, p.path):
-                self._system.unschedule(req.storage, retained.until, retained.task_id)
+                self.system.unschedule(req.storage, retained.until, retained.task_id)
 
         await req.subrequests().send("delete", self.metadata_path(p.path), handler=purge)
 
@@ -240,7 +235,7 @@ class DeletedRoutes(SecretTransfer):
 
     async def _remove(self, storage: View, retained: Retained) -> None:
         await recycle_bin.remove(storage, retained)
-        self._system.unschedule(storage, retained.until, retained.task_id)
+        self.system.unschedule(storage, retained.until, retained.task_id)
 
 
 async def _partial_copy(storage: ReadView, path: str) -> Retained | None:

@@ -7,15 +7,15 @@ import os
 import socket
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 from caveau.agent.variables import rejection_reason
 from caveau.cli import dotenv
 from caveau.cli.main import main
-from caveau.testing import Server
 from caveau.tests.agent.conftest import run_process
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.support.peers import REFUSING_ADDRESS, clean_environment
+from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server, clean_environment
 from caveau.tests.support.tools import find
 from caveau.tests.support.waiting import until
 
@@ -65,18 +65,24 @@ class Host:
 
 @pytest.fixture
 def host(caveau, client_file, tmp_path):
-    return join(caveau, client_file, tmp_path)
+    caveau.seed({"secret/app": {"PW": PASSWORD}, "secret/db": {"PW": "of db", "COMPOSE_FILE": "/evil.yaml"}})
+    return join(Host(tmp_path, client_file, caveau))
 
 
 @pytest.fixture
 def host_of_stored_server(client_file, tmp_path):
-    with Server(f"-dev-persist={tmp_path / 'data'}") as server:
-        yield join(server, client_file, tmp_path)
+    with caveau_server(f"-dev-persist={tmp_path / 'data'}") as server:
+        host = Host(
+            tmp_path,
+            client_file,
+            SimpleNamespace(environment={"VAULT_ADDR": server.address, "VAULT_TOKEN": server.token}),
+        )
+        for name in ("app", "db"):
+            host.as_owner("kv", "put", f"secret/{name}", f"PW={PASSWORD}")
+        yield join(host)
 
 
-def join(caveau, client_file, tmp_path):
-    caveau.seed({"secret/app": {"PW": PASSWORD}, "secret/db": {"PW": "of db", "COMPOSE_FILE": "/evil.yaml"}})
-    host = Host(tmp_path, client_file, caveau)
+def join(host):
     code = host.as_owner(
         "machine", "add", "-field=join_code", "-read=secret/app", "-read=secret/db", "-policy=more", "nas"
     )

@@ -14,7 +14,7 @@ const REWORDINGS: [RegExp, string][] = [
   [/^(?:entity|group) name is already in use/, "This name is already taken. Choose another one."],
   [
     /^a secret already exists at (.+): move it to another path/,
-    "There is a newer secret at NAME. Move it to another path first. Deleting it would replace this one permanently.",
+    "There is a newer secret at NAME. Move it to another path first.",
   ],
   [/^a secret already exists at (.+)/, "There is already a secret at NAME. Choose another path."],
   [/^path (?:is )?already in use(?: at .*)?$/, "This path is already in use. Choose another one."],
