@@ -29,6 +29,8 @@ x-caveau: &caveau
     - no-new-privileges:true
   ulimits:
     core: 0
+    # On a host with swap, the server locks its memory. If Docker may not lift this limit, see docs/server.md, "Swap".
+    memlock: ${CAVEAU_MEMLOCK:--1}
     nofile: 65536
   stop_grace_period: 30s
 

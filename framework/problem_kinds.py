@@ -112,6 +112,12 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "Once the token expires, this server cannot unseal itself. Check that the transit server is reachable. If the "
         "token cannot be renewed, create a periodic token there, give it to the seal, and restart this server.",
     ),
+    "swap": ProblemKind(
+        "Keys can be written to swap",
+        "Turn swap off with `swapoff -a`, and keep it off at boot. Or lift the limit, and restart the server: "
+        "`LimitMEMLOCK=infinity` in systemd, or `--ulimit memlock=-1` in Docker. If the swap is encrypted, set "
+        "`disable_mlock = true` instead.",
+    ),
     "unseal": ProblemKind("The server cannot unseal itself", _RETRIED),
     "audit": ProblemKind(
         "An audit device is failing",

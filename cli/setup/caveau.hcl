@@ -18,7 +18,6 @@ $listener}
 api_addr = $address
 ui       = true
 
-
 # Initial setup of a new server. If nobody can log in, see docs/home.md, "Forgotten password or lost phone".
 initialize "setup" {
   request "policy" {

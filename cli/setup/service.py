@@ -37,6 +37,8 @@ Restart=on-failure
 RestartPreventExitStatus=78
 RestartSec=5
 TimeoutStopSec=30
+MemorySwapMax=0
+LimitMEMLOCK=infinity
 LimitCORE=0
 
 [Install]

@@ -31,7 +31,6 @@ def _build_table(**levels: dict[str, str]) -> IgnoredDirectives:
 _BELONGS_IN_LISTENER: Final = "this setting belongs in the telemetry block of a listener"
 SERVER: Final = _build_table(
     debug={
-        "disable_mlock": "Caveau does not lock memory; encrypt or disable swap",
         "disable_sealwrap": "seal wrapping is not supported; the barrier encrypts all entries",
         "enable_multiseal": "multiple seals can be configured without this setting",
         "license license_path reporting license_entitlement": "Caveau does not require a license",

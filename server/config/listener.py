@@ -45,7 +45,8 @@ class ListenerConfig:
     role: str = directive(choice("default", "metrics_only", **{"": "default"}), "default", example='"metrics_only"')
     """Either `default`, or `metrics_only` to serve only `sys/health` and `sys/metrics`."""
     max_connections: int = directive(NATURAL, 0, example="1000")
-    """Maximum number of connections. 0 means the process's open file limit, minus 64."""
+    """Maximum number of connections. 0 means two for each MiB of memory, and at most the process's open file limit
+    minus 64."""
 
     tls_disable: bool = directive(FLAG, False)
     """If true, the listener uses plain HTTP. Anyone on the network path can then read tokens and secrets."""

@@ -172,6 +172,7 @@ _VARIABLES = {
     "LOG_FORMAT": "log_format",
     "LOG_REQUESTS_LEVEL": "log_requests_level",
     "UI": "ui",
+    "DISABLE_MLOCK": "disable_mlock",
 }
 _NOTIFY_VARIABLES = {"CAVEAU_NOTIFY_URLS": "urls", "CAVEAU_HEARTBEAT_URL": "heartbeat_url"}
 _STORE_VARIABLES = {

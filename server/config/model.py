@@ -323,6 +323,8 @@ class ServerConfig:
     unsafe_allow_api_audit_creation: bool = directive(FLAG, True)
     """If true, [audit devices](audit.md) can be enabled through `sys/audit`. If false, they can only be declared in the
     configuration file."""
+    disable_mlock: bool = directive(ANY_FLAG, False)
+    """If true, the server does not [lock its memory](server.md#swap), and reports no problem about swap."""
     allow_audit_log_prefixing: bool = directive(ANY_FLAG, False)
     """If true, audit devices may use the `prefix` option."""
     unsafe_cross_namespace_identity: bool = directive(ANY_FLAG, False)

@@ -21,6 +21,7 @@ from functools import partial
 from pathlib import Path
 
 from ...framework.concurrency import tasks
+from ...framework.host.machine import system_memory
 from ..access.requests.request import InFlightRequest
 from ..config import ConfigError, ListenerConfig, join_address
 from ..config.directives import reloadable_settings
@@ -34,6 +35,7 @@ from .tls import FileStats, ServerContext, check_dates, server_context, stat_tls
 _log = logging.getLogger("caveau.server.listeners")
 
 _RESERVED_FILES = 64  # file descriptors kept free for storage, logs and audit files
+_MEMORY_PER_CONNECTION_BYTES = 512 << 10  # A busy TLS connection takes up to half of this.
 _TLS_HANDSHAKE = 0x16  # the first byte of a TLS record with a handshake
 _ACME_ALPN = b"\x0aacme-tls/1"  # ALPN wire encoding
 _MAX_RECORD_BYTES = 5 + (16 << 10)  # including the header
@@ -321,9 +323,10 @@ def _peer_address(connection: socket.socket) -> str:
 
 
 def _default_connection_limit() -> int:
-    """Return the default connection limit, derived from the process's limit on open files."""
+    """Return the default connection limit, derived from the process's memory and its limit on open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
-    return max(soft - _RESERVED_FILES, 16) if soft != resource.RLIM_INFINITY else 1 << 20
+    by_files = soft - _RESERVED_FILES if soft != resource.RLIM_INFINITY else 1 << 20
+    return max(min(by_files, system_memory() // _MEMORY_PER_CONNECTION_BYTES), 16)
 
 
 async def peek_first_byte(connection: socket.socket) -> int:

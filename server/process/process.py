@@ -36,6 +36,7 @@ from . import parts
 from .banner import banner
 from .frontend import Frontend
 from .machine_watcher import watch_machines
+from .memory_upkeep import protect_from_swap
 from .os_integration import (
     extending_start_timeout,
     pid_file,
@@ -87,6 +88,7 @@ def run(
     """
     set_process_title()
     set_limits()
+    protect_from_swap(config)  # before any key is read; a failure is reported once the server runs
     resolver.install()
     sys.setswitchinterval(_THREAD_SWITCH_INTERVAL_SECONDS)
     try:

@@ -11,7 +11,7 @@ from ...framework.concurrency.tasks import FATAL
 from ...framework.errors import CaveauError
 from ...framework.host import memory
 from ...framework.metrics import INTERVAL
-from ...framework.recent_cache import drop_idle_entries
+from .memory_upkeep import MemoryUpkeep
 
 if TYPE_CHECKING:
     from ..core import Core
@@ -41,14 +41,15 @@ class ExitOnFailure:
 
 
 async def roll_metrics_periodically(core: Core) -> None:
-    """Roll the metrics over at each interval boundary, tune garbage collection and trim the caches, until cancelled."""
+    """Roll the metrics over at each interval boundary, and look after the memory, until cancelled."""
     from ..telemetry.runtime import measure_gc_pauses
 
+    upkeep = MemoryUpkeep(core)
     with measure_gc_pauses(core.metrics):
         for interval in itertools.count():
+            upkeep.check_swap()
             await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
             core.metrics.end_interval(core.clock.time())
-            memory.tune_gc(core.namespaces)
-            drop_idle_entries(core.clock.monotonic())
+            await upkeep.tidy()
             if not interval:  # not earlier, because it would delay the start
                 await memory.limit_free_memory()

@@ -61,6 +61,7 @@ class HostRoutes(RouteGroup):
         for name in ("default_lease_ttl", "max_lease_ttl", "default_max_request_duration"):
             data[name] = int(getattr(config, name))
         data["enable_unauthenticated_access"] = config.enable_unauthenticated_access or None  # as in Vault
+        data["disable_mlock"] = config.disable_mlock or config.is_dev
         data["enable_ui"] = config.ui
         data["listeners"] = [
             {"type": listener.type, "config": await _sanitized_listener(listener)} for listener in config.listeners
@@ -90,7 +91,7 @@ class HostRoutes(RouteGroup):
 
 _FIXED_SETTINGS: Mapping[str, Any] = {
     "administrative_namespace_path": "", "cluster_cipher_suites": "", "detect_deadlocks": "", "disable_indexing": False,
-    "disable_mlock": True, "disable_performance_standby": True, "disable_printable_check": False,
+    "disable_performance_standby": True, "disable_printable_check": False,
     "disable_sealwrap": True, "disable_sentinel_trace": True, "enable_post_unseal_trace": False, "experiments": None,
     "imprecise_lease_role_tracking": False, "plugin_file_permissions": 0, "plugin_file_uid": 0, "plugin_tmpdir": "",
     "post_unseal_trace_directory": "", "remove_irrevocable_lease_after": 0,

@@ -24,6 +24,7 @@ from typing import Any
 import orjson
 
 from ...framework.errors import CaveauError, InvalidRequest, RequestTooLarge, StoreError
+from ...framework.host.swap import is_memory_locked, lock_memory
 from ..barrier import Barrier
 from ..schema import convert
 from ..table import sqlite_store_error
@@ -31,6 +32,7 @@ from .archive import Archive, unpack
 from .state import State
 
 _ERRORS = {kind.__name__: kind for kind in (InvalidRequest, RequestTooLarge, StoreError)}
+_LOCK_FLAG = "--lock-memory"
 _NICENESS = 5  # at 19, a busy machine starves the process, and a restore times out
 
 
@@ -73,7 +75,7 @@ def _start_subprocess() -> subprocess.Popen[bytes]:
     """Run this module in a new Python process, with pipes for sending the verification task and reading its results."""
     path = os.pathsep.join(filter(None, sys.path))  # without the working directory
     return subprocess.Popen(  # noqa: S603 - this interpreter, on this module
-        [sys.executable, "-P", "-m", __name__],
+        [sys.executable, "-P", "-m", __name__, *([_LOCK_FLAG] if is_memory_locked() else [])],
         stdin=subprocess.PIPE, stdout=subprocess.PIPE, env={**os.environ, "PYTHONPATH": path},
     )  # fmt: skip
 
@@ -177,6 +179,8 @@ def main() -> None:
     from the server, and then verify the unpacked state.
     """
     os.nice(_NICENESS)
+    if _LOCK_FLAG in sys.argv:  # before the task arrives, which can contain the root key
+        lock_memory()
     with open(0, "rb", buffering=0, closefd=False) as server:
         if not (line := server.readline()).endswith(b"\n"):  # the server exited before it sent the task
             os._exit(1)

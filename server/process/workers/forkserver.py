@@ -12,7 +12,9 @@ import signal
 import socket
 from typing import NoReturn
 
+from ....framework.metrics import INTERVAL
 from ...config import ServerConfig
+from ..memory_upkeep import protect_from_swap
 from .shared_changes import SharedChanges
 
 
@@ -48,8 +50,13 @@ def _serve_fork_requests(command_socket: socket.socket, config: ServerConfig, ch
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # the server detects a worker's exit through its sockets
     from .worker import run
 
+    command_socket.settimeout(INTERVAL)
     while True:
-        number, files, _, _ = socket.recv_fds(command_socket, 16, 2)
+        protect_from_swap(config)  # The configuration can contain a seal's key.
+        try:
+            number, files, _, _ = socket.recv_fds(command_socket, 16, 2)
+        except TimeoutError:
+            continue
         if not number:
             os._exit(0)
         if not os.fork():

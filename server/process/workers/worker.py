@@ -18,9 +18,7 @@ import orjson
 from ....framework.clock import Clock
 from ....framework.concurrency import tasks
 from ....framework.errors import NeedsLeader, StoreError
-from ....framework.host import memory
 from ....framework.metrics import INTERVAL, Metrics
-from ....framework.recent_cache import drop_idle_entries
 from ....storage.seals.shamir import ShamirSeal
 from ....storage.store import Store
 from ... import (
@@ -45,6 +43,7 @@ from ...http.listeners import Listener
 from ...telemetry.logs import log_levels
 from ..edge.access_log import build_handler
 from ..edge.edge import RESPONSE_STATUS_METRIC, Edge
+from ..memory_upkeep import MemoryUpkeep, protect_from_swap
 from .entries import RemoteStorage
 from .relay import Relay
 from .shared_changes import SharedChanges
@@ -70,6 +69,7 @@ def run(
     """Run worker ``number`` until the server stops it."""
     from ....framework.clients.dialing import new_event_loop
 
+    protect_from_swap(config)
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_serve(config, changes, number, control, entries))
@@ -185,12 +185,13 @@ class _ServerConnector:
 
 
 async def _report_metrics(core: Core, upstream: Upstream) -> None:
-    """Send timings and counters to the server every second. Periodically tune garbage collection and trim caches."""
+    """Send timings and counters to the server every second. Periodically look after the memory."""
+    upkeep = MemoryUpkeep(core)
     for second in itertools.count():
         await asyncio.sleep(1)
         if second % INTERVAL == 0:
-            memory.tune_gc(core.namespaces)
-            drop_idle_entries(core.clock.monotonic())
+            protect_from_swap(core.config)  # the main process reports a failure
+            await upkeep.tidy()
         core.metrics.end_interval(core.clock.time())
         timings = [
             [

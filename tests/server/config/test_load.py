@@ -307,10 +307,10 @@ def test_permission_check_is_opt_in(write):
 
 
 def test_the_configurations_of_the_test_servers_load(write):
-    text = BASE + 'api_addr = "http://127.0.0.1:8200"\ndisable_mlock = true\n'
+    text = BASE + 'api_addr = "http://127.0.0.1:8200"\ndisable_sealwrap = true\n'
     [(level, notice)] = load([write(text)], {}).notices
     assert level == "debug"
-    assert "disable_mlock" in notice
+    assert "disable_sealwrap" in notice
 
 
 def test_directives_that_only_vault_needs_are_accepted(write):

@@ -309,14 +309,14 @@ def test_a_pid_file_that_is_a_device_stays_one(tmp_path):
 @pytest.mark.end_to_end
 def test_a_configured_server_starts_sealed(start, tmp_path):
     pid_file = tmp_path / "caveau.pid"
-    extra = f'pid_file = "{pid_file}"\npid_file_mode = "0600"\ndisable_mlock = true\nlog_level = "debug"'
+    extra = f'pid_file = "{pid_file}"\npid_file_mode = "0600"\ndisable_sealwrap = true\nlog_level = "debug"'
     run = start(config(tmp_path / "server.hcl", extra)).started()
     status, body, headers = get(port_of(run), "/v1/sys/seal-status")
     assert (status, body["initialized"], body["sealed"]) == (200, False, True)
     assert headers["Server"] == "Caveau"
     assert pid_file.read_text() == f"{run.process.pid}\n"
     assert stat.S_IMODE(pid_file.stat().st_mode) == 0o600
-    assert "server.hcl:8: disable_mlock: Caveau does not lock memory" in run.log
+    assert "server.hcl:8: disable_sealwrap: seal wrapping is not supported" in run.log
     assert "Storage: sqlite" in run.out
     assert "Root Token" not in run.out
     assert run.end() == 0
