@@ -67,7 +67,7 @@ def check_maintenance(home: Installed, *, keeps_key_file: bool = False) -> None:
 def test_key_in_the_tpm(home):
     """The host's key stands in for the TPM."""
     encrypt, remove = re.findall(r"`sudo (systemd-creds .*?|shred .*?)`", MANUAL)
-    home.run(encrypt.replace("tpm2", "host"))
+    home.run(encrypt.replace("--with-key=tpm2", "--with-key=host"))
     add_to_service(home, re.findall(r"`(LoadCredentialEncrypted=.*?)`", MANUAL)[0])
     read_key_from(home, "credential://unseal.key")
     home.run(remove)
