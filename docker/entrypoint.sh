@@ -37,6 +37,17 @@ with_configs() {
     done
 }
 
+# A dev server in place of one whose configuration is missing would accept writes, and lose them when it stops.
+refuse_to_hide_a_store() {
+    store=$(find "$own/" /vault/file/ /vault/data/ /openbao/file/ -maxdepth 3 -type f \
+        \( -name '*.sqlite3' -o -name '*.sqlite' -o -name '*.db' -o -name '*.wal' \) 2>/dev/null | head -n 1)
+    [ -n "$store" ] || return 0
+    echo "The volume has the data of a server ($store), but /etc/caveau has no configuration." \
+        'Mount the configuration there, or use the command "server" if it is in /vault/config.' \
+        'For a dev server, which keeps its data only in memory, use the command "server -dev".' >&2
+    exit 1
+}
+
 # Prints the IP address of a network interface.
 address_of() {
     /opt/caveau/bin/python -IS -c '
@@ -88,7 +99,10 @@ case ${1:-} in
         with_configs
         case $flags in
             *" -config=/etc/caveau"*) ;;
-            *) flags="-dev $flags" ;;
+            *)
+                refuse_to_hide_a_store
+                flags="-dev $flags"
+                ;;
         esac
         set -- server
         ;;

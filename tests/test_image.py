@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+from caveau.storage.repair.location import FIRST_STATE_FILE_NAME
 from caveau.tests.support.containers import ROOT, Composition
 
 pytestmark = [pytest.mark.peer, pytest.mark.slow]
@@ -138,3 +139,34 @@ def test_the_documented_service_keeps_its_data(running: Composition) -> None:
         assert vault.stop() == 0
         running.up("vault")
         running.until(lambda: vault.exec("vault", "status")[0] == 2)
+
+
+LOST_CONFIGURATION = """
+services:
+  nothing:
+    volumes: [FOLDER/named:/var/lib/caveau]
+  explicit:
+    command: server -dev
+    volumes: [FOLDER/named:/var/lib/caveau]
+"""
+
+
+@pytest.mark.parametrize("text", [LOST_CONFIGURATION], ids=["volume"])
+def test_only_an_explicit_dev_server_starts_on_a_volume_with_data(running: Composition, tmp_path: Path) -> None:
+    implicit, explicit = running.services["nothing"], running.services["explicit"]
+
+    def restart(service) -> None:
+        running.until(lambda: service.exec("vault", "status")[0] == 0)
+        assert service.stop() == 0
+        running.up(service.name)
+
+    running.until((tmp_path / "named" / ".vault-token").exists)
+    restart(implicit)  # The token file of a dev server is no store.
+    running.until(lambda: implicit.exec("vault", "status")[0] == 0)
+    (tmp_path / "named" / "data").mkdir()
+    (tmp_path / "named" / "data" / FIRST_STATE_FILE_NAME).touch()
+    restart(explicit)
+    running.until(lambda: explicit.exec("vault", "status")[0] == 0)
+    assert implicit.stop() == 0
+    assert implicit.run(running.volumes, tmp_path / "refusal.log") == 1
+    assert "/etc/caveau has no configuration" in (tmp_path / "refusal.log").read_text()
