@@ -35,8 +35,9 @@ x-caveau: &caveau
   stop_grace_period: 30s
 
 services:
-  # Creates the unseal key and the first user's password, once. Keep their volume out of data backups, because anyone
-  # who has both can read every secret.
+  # Creates the unseal key, the recovery key and the first user's password, once. Keep their volume out of data
+  # backups, because anyone who has both can read every secret. Only a new server adopts a recovery key, so none is
+  # added to the keys of an existing one.
   keys: &setup
     build: .
     image: caveau
@@ -46,6 +47,8 @@ services:
     command:
       - |
         umask 077
+        exec 9<.; flock 9
+        test -e unseal.key || test -e admin.password || { head -c 32 /dev/urandom | base64 >new; mv new recovery.key; }
         for file in unseal.key admin.password; do
           test -s $$file || { od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >new; mv new $$file; }
         done
@@ -121,6 +124,17 @@ services:
       - node3:/var/lib/caveau
       - ./docker/cluster.hcl:/etc/caveau/caveau.hcl:ro
 
+  # Creates only the unseal key, because "operator init" prints the recovery keys of these servers.
+  server-keys:
+    <<: *setup
+    profiles: [postgresql]
+    command:
+      - |
+        umask 077
+        exec 9<.; flock 9
+        test -s unseal.key || { od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >new; mv new unseal.key; }
+        sync
+
   # Creates the database's password, once. PostgreSQL reads the file "password", and the servers read "pgpass".
   postgres-password:
     <<: *setup
@@ -157,7 +171,7 @@ services:
     <<: *caveau
     profiles: [postgresql]
     depends_on:
-      keys:
+      server-keys:
         condition: service_completed_successfully
       postgres:
         condition: service_started # A server waits until the database accepts connections.

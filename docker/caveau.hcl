@@ -24,6 +24,8 @@ seal "static" {
 }
 
 # Initial setup of a new server: see docs/server.md, "Automatic initialization".
+initial_recovery_key_file = "/run/caveau/recovery.key"
+
 initialize "first" {
   request "policy" {
     operation = "update"
@@ -52,16 +54,5 @@ initialize "first" {
     operation = "update"
     path      = "sys/mounts/secret"
     data      = { type = "kv", options = { version = "2" } }
-  }
-  request "snapshots" {
-    operation = "update"
-    path      = "sys/storage/raft/snapshot-auto/config/daily"
-    data = {
-      storage_type = "local"
-      path_prefix  = "/var/lib/caveau/snapshots"
-      interval     = "24h"
-      retain       = 14
-      keep_latest  = true
-    }
   }
 }

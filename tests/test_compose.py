@@ -116,14 +116,28 @@ def test_the_single_service_starts_and_restarts_unattended(nodes: Composition) -
     assert server.exec("caveau", "kv", "get", "-mount=secret", "-field=text", "greeting") == (0, "hello")
     schedule = "sys/storage/raft/snapshot-auto/config/daily"
     assert server.exec("caveau", "read", "-field=keep_latest", schedule) == (0, "true")
+    assert server.exec("caveau", "read", "-field=path_prefix", schedule) == (0, "/var/lib/caveau/snapshots")
+    nonce = json.loads(server.exec("caveau", "operator", "generate-root", "-init", "-format=json")[1])["nonce"]
+    generate = f"caveau operator generate-root -nonce={nonce} - </run/caveau/recovery.key"
+    assert "Encoded Token" in server.exec("sh", "-c", generate)[1]
+
+
+@pytest.mark.parametrize("profile", [""])
+@pytest.mark.parametrize("files", [("unseal.key", "admin.password"), ("previous.key", "admin.password")])
+def test_the_keys_of_an_existing_server_get_no_recovery_key(nodes: Composition, files: tuple[str, ...]) -> None:
+    for name in files:
+        (nodes.volumes / "keys" / name).write_text("ab" * 32)
+    assert nodes.services["keys"].run(nodes.volumes, nodes.folder / "keys.log") == 0
+    assert {file.name for file in (nodes.volumes / "keys").iterdir()} == {"unseal.key", *files}
 
 
 @pytest.mark.parametrize("profile", ["postgresql"])
 def test_the_documented_steps_form_a_cluster_on_postgresql(
     nodes: Composition, postgres_service: Callable[[], str]
 ) -> None:
-    for name in ("keys", "postgres-password"):
+    for name in ("server-keys", "postgres-password"):
         assert nodes.services[name].run(nodes.volumes, nodes.folder / f"{name}.log") == 0
+    assert not (nodes.volumes / "keys" / "recovery.key").exists()
     password = postgres_service()
     servers = server1, server2, server3 = [nodes.services[name] for name in ("server1", "server2", "server3")]
     nodes.up("server1", "server2", "server3")

@@ -12,7 +12,7 @@ import secrets
 import sys
 from collections.abc import Mapping
 from datetime import timedelta
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -39,6 +39,7 @@ class Plan(NamedTuple):
     keys: str
     tls: str
     record: str
+    initializes_itself: bool
     first_pod: str
     host_names: list[str]
     labels: dict[str, str]
@@ -48,9 +49,11 @@ async def create_missing_secrets(plan: Plan) -> None:
     """Raises CaveauError."""
     missing = [name for name in (plan.keys, plan.tls) if name and not await _protect(name)]
     if plan.keys in missing:
-        await _check_no_key_is_lost(plan)
+        pod = await KubernetesObject("Pod", plan.first_pod).read() or {}
+        await _check_no_key_is_lost(plan, pod)
         keys = {"unseal.key": secrets.token_hex(32).encode(), "admin.password": generate_password().encode()}
-        if plan.record:
+        # A pod without this Secret has a server that is to migrate its seal. It would never adopt a recovery key.
+        if plan.initializes_itself and (not pod or _mounts_keys(plan, pod)):
             keys["recovery.key"] = base64.b64encode(secrets.token_bytes(32))
         await _create(plan, plan.keys, keys, immutable=True)
     if plan.tls in missing:  # not immutable, because a kubelet would keep serving it after it was replaced
@@ -68,13 +71,16 @@ async def _protect(name: str) -> bool:
     return True
 
 
-async def _check_no_key_is_lost(plan: Plan) -> None:
+def _mounts_keys(plan: Plan, pod: Mapping[str, Any]) -> bool:
+    volumes = pod.get("spec", {}).get("volumes", ())
+    return any(volume.get("secret", {}).get("secretName") == plan.keys for volume in volumes)
+
+
+async def _check_no_key_is_lost(plan: Plan, pod: Mapping[str, Any]) -> None:
     problem = (
         f"The Secret {plan.keys} is missing, and a new key could not decrypt the data. Restore it from your backup"
     )
-    pod = await KubernetesObject("Pod", plan.first_pod).read() or {}
-    mounted = [volume.get("secret", {}).get("secretName") for volume in pod.get("spec", {}).get("volumes", ())]
-    if plan.keys in mounted and pod["status"]["phase"] == "Running" and "deletionTimestamp" not in pod["metadata"]:
+    if _mounts_keys(plan, pod) and pod["status"]["phase"] == "Running" and "deletionTimestamp" not in pod["metadata"]:
         raise InvalidRequest(f"{problem}, or from /run/caveau in the pod {plan.first_pod}. Do not delete that pod.")
     if plan.record and await KubernetesObject("ConfigMap", plan.record).read() is not None:
         raise InvalidRequest(f"{problem}. To start again without the data, delete the ConfigMap {plan.record}.")

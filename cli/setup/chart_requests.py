@@ -28,4 +28,9 @@ def with_setup(config: ServerConfig, keys: Path) -> ServerConfig:
             own[index] = replace(
                 request, fields={**request.fields, "data": base.fields["data"] | request.fields["data"]}
             )
-    return replace(config, first_requests=(*shared.values(), *own), chart_keys=str(keys))
+    return replace(
+        config,
+        first_requests=(*shared.values(), *own),
+        chart_keys=str(keys),
+        initial_recovery_key_file=str(keys / "recovery.key"),
+    )

@@ -53,6 +53,7 @@ tls:
 seal:
   # A Secret with the auto-unseal key in unseal.key (32 bytes in hex). With one replica, a new server is also
   # initialized automatically: its first user is admin, with the password in admin.password of the same Secret.
+  # It takes its recovery key from recovery.key (32 bytes in base64), and saves daily snapshots on its data volume.
   secretName: ""
   # Let the chart create this Secret, as NAME-keys. If null, a new installation does so if it also creates the
   # certificate or has setup.enabled, and an upgrade changes nothing.

@@ -228,7 +228,7 @@ class ServerConfig:
     applied: tuple[ApplyConfig, ...] = ()
     first_requests: tuple[InitRequest, ...] = ()
     initialize_again: tuple[str, ...] = ()  # -initialize-again: the requests that an initialized server runs again
-    chart_keys: str = ""  # -chart-setup: the directory with the password and the recovery key of a new server
+    chart_keys: str = ""  # -chart-setup: the directory with the Secret of a new server
     user_lockouts: Mapping[str, UserLockoutConfig] = field(default_factory=empty_mapping)
     disable_user_lockout: bool | None = None  # from the environment, for all auth methods and mounts
     checks_file_permissions: bool = False  # from the environment
@@ -323,6 +323,9 @@ class ServerConfig:
     unsafe_allow_api_audit_creation: bool = directive(FLAG, True)
     """If true, [audit devices](audit.md) can be enabled through `sys/audit`. If false, they can only be declared in the
     configuration file."""
+    initial_recovery_key_file: str = directive(TEXT, "", example='"/etc/caveau/recovery.key"')
+    """File with 32 bytes in base64, which become the recovery key when the server
+    [initializes itself](server.md#automatic-initialization). It is not read afterwards."""
     disable_mlock: bool = directive(ANY_FLAG, False)
     """If true, the server does not [lock its memory](server.md#swap), and reports no problem about swap."""
     allow_audit_log_prefixing: bool = directive(ANY_FLAG, False)

@@ -7,6 +7,7 @@ the next start resumes from there, once the configuration has been corrected.
 from __future__ import annotations
 
 import asyncio
+import base64
 import contextlib
 import logging
 import os
@@ -18,15 +19,19 @@ from typing import Any
 import orjson
 
 from ...framework import Response, View
-from ...framework.errors import AlreadyInitialized, CaveauError, InvalidRequest, StoreError
+from ...framework.errors import AlreadyInitialized, CaveauError, InvalidRequest, NotFound, StoreError
+from ...storage.keyring import KEY_SIZE
+from ...storage.repair.location import location_of
 from ..access.requests.envelope import envelope
 from ..access.requests.request import LogicalRequest, new_request_id
 from ..config.init_requests import APPLY, OPERATIONS, InitRequest, find_references
 from ..core import Core
 from ..seal.init import ExistingKey, initialize
+from ..seal.shares import ShareConfig
 
 _log = logging.getLogger("caveau.server.first_start")
 _PROGRESS_KEY = "core/first-start"
+_SCHEDULES_PATH = "sys/storage/raft/snapshot-auto/config"
 _ELECTION_TIMEOUT_SECONDS = 10.0  # for a single node to become active
 
 
@@ -65,10 +70,33 @@ async def first_start(core: Core) -> None:
             await core.current.lockout.unlock_all()
 
 
-async def initialize_without_token(core: Core, recovery_key: ExistingKey | None = None) -> None:
+async def initialize_without_token(core: Core) -> None:
     """Initialize the server, with all configured requests still to run. Raises CaveauError."""
-    await initialize(core.seal, entries={_PROGRESS_KEY: b"{}"}, with_token=False, existing=recovery_key)
+    path = core.config.initial_recovery_key_file
+    recovery_key = await asyncio.to_thread(_read_recovery_key, path) if path else None
+    progress = orjson.dumps({"is_new": True})
+    await initialize(core.seal, entries={_PROGRESS_KEY: progress}, with_token=False, existing=recovery_key)
     _log.info("initialized automatically, as configured")
+
+
+def _read_recovery_key(path: str) -> ExistingKey | None:
+    """Raises InvalidRequest if the file is unreadable or malformed."""
+    try:
+        key = base64.b64decode(Path(path).read_bytes())
+    except FileNotFoundError:  # The keys of an earlier installation, restored for its snapshots, may lack this one.
+        _log.warning(
+            "%s is missing, so the server has no recovery key. To create one, run: "
+            "caveau operator rotate-keys -init -target=recovery -key-shares=1 -key-threshold=1",
+            path,
+        )
+        return None
+    except OSError as error:
+        raise InvalidRequest(f"{path} cannot be read: {error.strerror}") from None
+    except ValueError:
+        key = b""
+    if len(key) != KEY_SIZE:
+        raise InvalidRequest(f"{path} must have {KEY_SIZE} bytes in base64: generate them with openssl rand -base64 32")
+    return ExistingKey(key, ShareConfig(1, 1))
 
 
 async def run_requests(core: Core, to_repeat: Collection[str]) -> None:
@@ -95,7 +123,8 @@ class _InitRequestRunner:
     """Runs the requests of the ``initialize`` blocks.
 
     ``progress`` is the stored state: ``root_token`` is the token for the requests, ``done`` lists the completed
-    requests, and ``answers`` holds the responses that other requests refer to.
+    requests, and ``answers`` holds the responses that other requests refer to. ``is_new`` is absent when requests
+    are repeated.
     """
 
     def __init__(self, core: Core, requests: tuple[InitRequest, ...], progress: dict[str, Any]) -> None:
@@ -128,8 +157,37 @@ class _InitRequestRunner:
                 with contextlib.suppress(CaveauError):
                     await store.run(self._interrupt)
                 raise InvalidRequest(f'initialize "{request.block}", request "{request.name}": {error}') from None
+        if self._progress.get("is_new"):
+            await self._schedule_snapshots()
         await store.run(self._complete)
         _log.info("completed all requests in the initialize blocks")
+
+    async def _schedule_snapshots(self) -> None:
+        """Schedule daily snapshots next to the data, unless there is a schedule, or the data is not in local files."""
+        location = location_of(self._core.physical)
+        if location is None or self._core.config.is_dev:
+            return
+        settings = {
+            "storage_type": "local",
+            "path_prefix": str(location.directory.absolute() / "snapshots"),
+            "interval": "24h",
+            "retain": 14,
+            "keep_latest": True,
+        }
+        try:
+            if not await self._has_schedule():
+                fields = {"operation": "update", "path": f"{_SCHEDULES_PATH}/daily", "data": settings}
+                await self._core.handle(self._build_request(fields))
+        except CaveauError as error:
+            with contextlib.suppress(CaveauError):
+                await self._core.unsealed().store.run(self._interrupt)
+            raise InvalidRequest(f"the daily snapshots could not be scheduled: {error}") from None
+
+    async def _has_schedule(self) -> bool:
+        with contextlib.suppress(NotFound):
+            listing = await self._core.handle(self._build_request({"operation": "list", "path": _SCHEDULES_PATH}))
+            return bool(listing.data and listing.data.get("keys"))
+        return False
 
     async def _create_root_token(self, txn: View) -> None:
         """Create the temporary root token, and store it with the progress."""

@@ -244,6 +244,28 @@ def test_a_server_without_any_values_grows_to_three_and_five_nodes(cluster):
     assert cluster.ask(cluster.ports[terminating], "POST", "kv/a", {"x": "z"}, token)[0] == 204
 
 
+def test_a_server_without_any_values_has_a_recovery_key_and_snapshots(cluster):
+    cluster.install(render({}))
+    (port,), token = cluster.ports, cluster.log_in()
+    nonce = cluster.ask(port, "PUT", "sys/generate-root/attempt", {}, token)[1]["nonce"]
+    share = {"nonce": nonce, "key": cluster.secrets["caveau-keys"]["recovery.key"].decode()}
+    assert cluster.ask(port, "PUT", "sys/generate-root/update", share, token)[1]["complete"]
+    cluster.until(lambda: list(cluster.directory.glob("0/data/data/snapshots/*.snap")))
+
+    schedule = "sys/storage/raft/snapshot-auto/config/daily"
+    assert cluster.ask(port, "DELETE", schedule, token=token)[0] < 300
+    cluster.replace_pod(render({}), loses_data=False)
+    assert cluster.ask(port, "GET", schedule, token=cluster.log_in())[0] == 404
+
+
+@pytest.mark.parametrize(("values", "has_pod"), [({"replicas": 3}, False), ({"seal": {"generate": True}}, True)])
+def test_the_hook_creates_no_recovery_key_that_no_server_would_adopt(cluster, api, values, has_pod):
+    if has_pod:  # a server with key shares, which Argo CD renders like a new one
+        api.documents["secrets/pods/caveau-0"] = {"kind": "Pod", "spec": {"volumes": [{"name": "data"}]}}
+    assert cluster.run_hook(render(values)) == ""
+    assert cluster.secrets["caveau-keys"].keys() == {"unseal.key", "admin.password"}
+
+
 def test_the_hook_neither_replaces_a_key_nor_hides_its_loss(cluster, api):
     objects = render(SETUP)
     assert cluster.run_hook(objects) == ""

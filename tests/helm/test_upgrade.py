@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import subprocess
 
 import pytest
@@ -36,6 +37,7 @@ def test_an_installation_needs_no_hook_and_an_upgrade_never_renders_another_key(
     path = "/api/v1/namespaces/test/secrets/plain-caveau-keys"
     helm("install", "plain")  # No Job could finish here.
     keys = cluster("GET", path)["data"]
+    assert len(base64.b64decode(base64.b64decode(keys["recovery.key"]))) == 32
     helm("upgrade", "plain")
     assert cluster("GET", path)["data"] == keys
     cluster("DELETE", path)

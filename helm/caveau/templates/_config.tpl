@@ -85,6 +85,8 @@ seal "static" {
 {{ include "caveau.setupRequests" . }}
 {{- else if not $several }}
 
+initial_recovery_key_file = "/run/caveau/recovery.key"
+
 initialize "first" {
   request "policy" {
     operation = "update"

@@ -38,7 +38,7 @@ image. That is safe only if Helm sees the cluster, where even an empty list has 
 {{- $secrets := include "caveau.generatedSecrets" . | fromJson }}
 {{- $labels := merge (include "caveau.selector" . | fromYaml) (default dict .Values.global.commonLabels) }}
 {{- $record := and (include "caveau.setup" .) (include "caveau.record" .) }}
-{{- toJson (dict "keys" (get $secrets "keys") "tls" (get $secrets "tls") "record" $record "first_pod" (printf "%s-0" $short) "host_names" (uniq $names) "labels" $labels) }}
+{{- toJson (dict "keys" (get $secrets "keys") "tls" (get $secrets "tls") "record" $record "initializes_itself" (ne (include "caveau.initializesItself" .) "") "first_pod" (printf "%s-0" $short) "host_names" (uniq $names) "labels" $labels) }}
 {{- end }}
 
 {{- define "caveau.hookPod" -}}

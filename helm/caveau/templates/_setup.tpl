@@ -3,6 +3,11 @@
 {{- if (.Values.setup).enabled }}true{{ end }}
 {{- end }}
 
+{{/* Whether a new server with its unseal key in a Secret initializes itself. */}}
+{{- define "caveau.initializesItself" -}}
+{{- if or (include "caveau.setup" .) (eq (include "caveau.mode" .) "standalone") }}true{{ end }}
+{{- end }}
+
 {{/* Whether this installs a new server. After a failed hook, Helm counts the next attempt as an upgrade. */}}
 {{- define "caveau.isNew" -}}
 {{- $namespace := include "caveau.namespace" . }}

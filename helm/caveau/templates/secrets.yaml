@@ -20,6 +20,11 @@ immutable: true
 data:
   unseal.key: {{ randBytes 32 | b64dec | printf "%x" | b64enc }}
   admin.password: {{ randAlphaNum 32 | b64enc }}
+  {{- /* Only a server that initializes itself adopts this key. A volume that was kept already has a server. */}}
+  {{- $claim := lookup "v1" "PersistentVolumeClaim" (include "caveau.namespace" $) (printf "data-%s-0" (include "caveau.fullname" $)) }}
+  {{- if and (include "caveau.initializesItself" $) (not $claim) }}
+  recovery.key: {{ randBytes 32 | b64enc }}
+  {{- end }}
 {{- else }}
 {{- $ca := genCAWithKey "Caveau in Kubernetes" 3650 (genPrivateKey "ecdsa") }}
 {{- $names := include "caveau.hostNames" $ | fromJsonArray }}

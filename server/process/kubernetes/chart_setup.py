@@ -6,22 +6,17 @@ All pods have the same configuration. Only the first one initializes, and only i
 from __future__ import annotations
 
 import asyncio
-import base64
 import hashlib
 import logging
 import os
 from contextlib import suppress
-from pathlib import Path
 
 import orjson
 
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, InvalidRequest
+from ....framework.errors import CaveauError
 from ....framework.toolkit.intact_reads import get_intact
-from ....storage.keyring import KEY_SIZE
 from ...core import Core
-from ...seal.init import ExistingKey
-from ...seal.shares import ShareConfig
 from ..first_start import initialize_without_token, run_requests, wait_until_active
 from .api import KubernetesObject
 from .record import POLL_SECONDS, RETRY_SECONDS, is_active
@@ -66,7 +61,7 @@ class ChartSetup:
                 self._report_loss()
                 return
             self._clear_loss()
-            await initialize_without_token(core, await asyncio.to_thread(_read_recovery_key, core.config.chart_keys))
+            await initialize_without_token(core)
             await wait_until_active(core)
         self._clear_loss()
         if is_active(core):
@@ -103,17 +98,3 @@ class ChartSetup:
             if self._to_repeat:
                 await self._core.current.lockout.unlock_all()
             self._to_repeat = ()
-
-
-def _read_recovery_key(directory: str) -> ExistingKey | None:
-    """Raises InvalidRequest if the key is malformed."""
-    try:
-        key = base64.b64decode(Path(directory, "recovery.key").read_bytes())
-    except FileNotFoundError:  # the Secret is the user's own, or is from an installation without the setup
-        _log.warning("the Secret has no recovery.key, so the server has none: create one as described in docs/helm.md")
-        return None
-    except ValueError:
-        key = b""
-    if len(key) != KEY_SIZE:
-        raise InvalidRequest(f"recovery.key must be {KEY_SIZE} bytes in base64")
-    return ExistingKey(key, ShareConfig(1, 1))

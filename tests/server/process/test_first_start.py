@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import itertools
+import sys
 from dataclasses import replace
 
+import hvac
 import orjson
 import pytest
 from caveau.framework.clock import FakeClock
@@ -17,6 +20,7 @@ from caveau.server.process.first_start import first_start
 from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
 from caveau.storage.inmem import InmemStore
+from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
 
 BASE = """
 storage "inmem" {}
@@ -339,3 +343,52 @@ def test_self_initialization_requires_auto_unseal(configured):
     without_seal = BASE[: BASE.index("seal")]
     with pytest.raises(ConfigError, match="requires auto-unseal"):
         configured(without_seal + REQUESTS)
+
+
+ROOT_TOKEN = """
+initialize "first" {
+  request "token" {
+    operation = "update"
+    path      = "auth/token/create-orphan"
+    data      = { id = "root" }
+  }
+  %s
+}
+"""
+OWN_SCHEDULE = """request "own" {
+    operation = "update"
+    path      = "sys/storage/raft/snapshot-auto/config/own"
+    data      = { storage_type = "local", path_prefix = "$HOME/elsewhere", interval = "1h" }
+  }"""
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("requests", "expected"), [("", "daily"), (OWN_SCHEDULE, "own")], ids=["none", "own"])
+def test_a_new_server_gets_a_schedule_unless_it_has_one_and_only_once(tmp_path, requests, expected):
+    text = CAVEAU_CONFIG + BASE[BASE.index("seal ") :] + ROOT_TOKEN % requests
+    path = "sys/storage/raft/snapshot-auto/config"
+    with server_at(tmp_path, CAVEAU, text) as server:
+        client = hvac.Client(url=server.address, token="root")
+        assert client.list(path)["data"]["keys"] == [expected]
+        client.delete(f"{path}/{expected}")
+    again = [sys.executable, "-c", "import sys; from caveau.cli.main import main; main([*sys.argv[2:], sys.argv[1]])"]
+    text = text.replace('id = "root"', 'id = "again"')
+    with server_at(tmp_path, [*again, "-initialize-again=first/token"], text) as server:
+        assert not hvac.Client(url=server.address, token="again").list(path)
+
+
+@pytest.mark.parametrize(("content", "shares"), [(base64.b64encode(b"k" * 32) + b"\n", 1), (None, 0), (b"short", None)])
+async def test_the_first_recovery_key_comes_from_a_file(configured, tmp_path, content, shares):
+    file, store = tmp_path / "recovery.key", InmemStore()
+    if content:
+        await asyncio.to_thread(file.write_bytes, content)
+    text = f'{BASE}{ROOT_TOKEN % ""}initial_recovery_key_file = "{file}"'
+    process = ServerProcess(await asyncio.to_thread(configured, text), store)
+    if shares is None:
+        with pytest.raises(CaveauError, match="32 bytes in base64"):
+            await process.start()
+        assert not await process.core.seal.initialized()
+    else:
+        await process.start()
+        assert (await process.ask("read", "sys/seal-status")).data["n"] == shares
+    await process.core.stop()
