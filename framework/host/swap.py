@@ -43,7 +43,7 @@ def lock_memory() -> bool:
     soft_limit, hard_limit = resource.getrlimit(resource.RLIMIT_MEMLOCK)
     is_unlimited = hard_limit == resource.RLIM_INFINITY
     resource.setrlimit(resource.RLIMIT_MEMLOCK, (hard_limit if is_unlimited else 0, hard_limit))
-    _is_locked = ctypes.CDLL(None).mlockall(_MLOCKALL_FLAGS) == 0
+    _is_locked = not ctypes.CDLL(None).mlockall(_MLOCKALL_FLAGS)
     if not is_unlimited:
         resource.setrlimit(resource.RLIMIT_MEMLOCK, (soft_limit, hard_limit))
     return _is_locked

@@ -35,6 +35,7 @@ from .tls import FileStats, ServerContext, check_dates, server_context, stat_tls
 _log = logging.getLogger("caveau.server.listeners")
 
 _RESERVED_FILES = 64  # file descriptors kept free for storage, logs and audit files
+_SYSTEM_MEMORY_BYTES = system_memory()  # This reads files, which the event loop must not wait for.
 _MEMORY_PER_CONNECTION_BYTES = 512 << 10  # A busy TLS connection takes up to half of this.
 _TLS_HANDSHAKE = 0x16  # the first byte of a TLS record with a handshake
 _ACME_ALPN = b"\x0aacme-tls/1"  # ALPN wire encoding
@@ -326,7 +327,7 @@ def _default_connection_limit() -> int:
     """Return the default connection limit, derived from the process's memory and its limit on open files."""
     soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
     by_files = soft - _RESERVED_FILES if soft != resource.RLIM_INFINITY else 1 << 20
-    return max(min(by_files, system_memory() // _MEMORY_PER_CONNECTION_BYTES), 16)
+    return max(min(by_files, _SYSTEM_MEMORY_BYTES // _MEMORY_PER_CONNECTION_BYTES), 16)
 
 
 async def peek_first_byte(connection: socket.socket) -> int:

@@ -146,5 +146,5 @@ def test_freed_buffers_between_used_ones_are_returned(state):
 
 
 def test_the_default_number_of_connections_fits_a_small_machine(monkeypatch):
-    monkeypatch.setattr(listeners, "system_memory", lambda: 128 << 20)
+    monkeypatch.setattr(listeners, "_SYSTEM_MEMORY_BYTES", 128 << 20)
     assert listeners._default_connection_limit() == 256
