@@ -143,6 +143,16 @@ def validate_role(p: RoleFields) -> dict[str, Any]:
     }
 
 
+def reject_address_limits(p: RoleFields) -> None:
+    """Raise InvalidRequest if a role for certificates has CIDR lists, unless they allow every address."""
+    allowed = split_names(p.cidr_list)
+    if split_names(p.exclude_cidr_list) or (allowed and "0.0.0.0/0" not in allowed):
+        raise InvalidRequest(
+            "cidr_list and exclude_cidr_list cannot limit certificates, so remove them. To limit the addresses from "
+            "which users may connect, set source-address in default_critical_options"
+        )
+
+
 def _parse_key_lengths(lengths: dict[str, Any]) -> dict[str, list[int]]:
     """Normalize ``allowed_user_key_lengths`` to a list of sizes for each key type. Raises InvalidRequest if a size is
     not an integer.
@@ -165,8 +175,6 @@ def role_warnings(p: RoleFields) -> list[str]:
     is_listed = set(split_names(p.default_user)) <= set(split_names(p.allowed_users))
     if p.key_type == CA and p.allow_user_certificates and is_literal and not is_listed:
         warnings.append(Advice("default_user gets no certificate, because it is not in allowed_users."))
-    if p.key_type == CA and (p.cidr_list or p.exclude_cidr_list):
-        warnings.append(Advice("CIDR lists do not limit certificates: set source-address in default_critical_options."))
     return warnings
 
 

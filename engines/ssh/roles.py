@@ -12,7 +12,7 @@ from ...framework.listing import list_response
 from ...framework.messages import Request, Response, Trial
 from ...framework.params import Field, PageParams, Params
 from ...framework.routes import delete, list_, read, update
-from .role_fields import CA, RoleFields, role_warnings, validate_role
+from .role_fields import CA, RoleFields, reject_address_limits, role_warnings, validate_role
 from .store import ROLES, ZERO_ADDRESS, Store
 
 
@@ -61,9 +61,11 @@ class RoleRoutes(Store):
     @update("roles/{role:account}")
     async def write_role(self, req: Request, p: RoleParams) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
-        req.storage.put(ROLES + p.role, orjson.dumps(validate_role(p)))
+        fields = validate_role(p)
         if p.key_type == CA:
+            reject_address_limits(p)
             req.try_setting(Trial("the test of ttl", partial(self._try_ttl, req, p), ()))
+        req.storage.put(ROLES + p.role, orjson.dumps(fields))
         return Response(warnings=role_warnings(p))
 
     async def _try_ttl(self, req: Request, p: RoleParams) -> None:

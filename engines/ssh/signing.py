@@ -11,7 +11,6 @@ from typing import Annotated, Any
 
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.leniency import vault_would_reject
 from ...framework.messages import Client, Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
@@ -30,7 +29,7 @@ _DEFAULT_KEY_ID_FORMAT = "vault-{{token_display_name}}-{{public_key_hash}}"
 class CertificateParams(RoleName):
     cert_type: Annotated[str, Field("Type of the certificate: user or host.", form_choices=("user", "host"))] = "user"
     valid_principals: Annotated[
-        str, Field("Names of users or hosts, separated by commas. Default: default_user.", COMMA_TEXT)
+        str, Field("Names of users or hosts, separated by commas. For users, the default is default_user.", COMMA_TEXT)
     ] = ""
     ttl: Annotated[int, Field("Lifetime of the certificate. Default: that of the role.", SECONDS)] = 0
     extensions: Annotated[
@@ -97,8 +96,6 @@ class SigningRoutes(Store):
             raise InvalidRequest(f"failed to parse public_key as SSH key: {error}") from None
         check_key(role, key)
         principals = await self._resolve_principals(role, p, req.client)
-        if p.cert_type == "host" and principals and not split_names(p.valid_principals):
-            req.authorize_parameter("valid_principals", list(principals))
         extensions, warnings = await self._resolve_extensions(role, p.extensions, req.client)
         now = int(self.clock.time())
         certificate = Certificate(
@@ -127,10 +124,7 @@ class SigningRoutes(Store):
             template = role.allowed_domains_template if host else role.allowed_users_template
             allowed = await self._expand_names(role, text, client, template=template)
         requested = split_names(p.valid_principals)
-        if not requested and host and not role.allow_empty_principals:
-            vault_would_reject("a host certificate needs valid_principals")
-            requested = _default_host_principals(role, allowed)
-        elif not requested and not host:
+        if not requested and not host:
             requested = await self._expand_names(role, role.default_user, client, template=role.default_user_template)
         if not requested:
             # A default_user whose template has no value must not turn into a certificate for every user.
@@ -209,12 +203,6 @@ class SigningRoutes(Store):
         if requested > max_ttl:
             raise InvalidRequest(f"ttl is larger than maximum allowed {max_ttl}")
         return requested or min(role.ttl or system.default_ttl(), max_ttl)
-
-
-def _default_host_principals(role: RoleFields, domains: Sequence[str]) -> Sequence[str]:
-    """Return patterns for all host names that the role allows, for a request that specifies no principals."""
-    bare = domains if role.allow_bare_domains else ()
-    return (*bare, *(f"*.{domain}" for domain in domains if role.allow_subdomains))
 
 
 def _principal_warnings(p: CertificateParams, principals: Sequence[str]) -> list[str]:

@@ -94,12 +94,13 @@ END
         vault secrets tune -max-lease-ttl=87600h ssh-host-signer
         vault write ssh-host-signer/roles/hosts key_type=ca algorithm_signer=rsa-sha2-256 ttl=87600h \
             allow_host_certificates=true allowed_domains=localdomain,orchard.example allow_subdomains=true
-        vault write -field=signed_key ssh-host-signer/sign/hosts cert_type=host public_key=@id_rsa.pub >host-cert.pub
+        vault write -field=signed_key ssh-host-signer/sign/hosts cert_type=host public_key=@id_rsa.pub \
+            valid_principals=web.orchard.example >host-cert.pub
         ssh-keygen -Lf host-cert.pub
     """)
     output = " ".join(output.split())
     assert "Principals: ubuntu Critical Options: (none) Extensions: permit-pty" in output
-    assert "Principals: *.localdomain *.orchard.example" in output
+    assert "Principals: web.orchard.example" in output
 
 
 TWO_HOSTS_SETUP = """

@@ -1610,13 +1610,6 @@ INTENDED = (
         ours="400|.*globally-valid.*",
     ),
     Intended(
-        "If a request for an SSH host certificate names no principals, Caveau uses the host names that the role "
-        "allows. OpenBao rejects the request.",
-        request=r'POST \$ssh/sign/r \{"public_key": "\$ssh_public", "cert_type": "host"\}',
-        aspect="status|error|body",
-        ours="200|no errors|.*",
-    ),
-    Intended(
         "Caveau lets a client override a role's default critical options, such as `force-command`, only if "
         "`allowed_critical_options` lists them. OpenBao allows the override in the tested role.",
         request=r"POST \$ssh/sign/r .*force-command.*",

@@ -192,7 +192,6 @@ async def _has_no_forced_command(trial, certificate):
 _USERS = dict.fromkeys(("sign user", "issue user"), "It is for other certificates.")
 _HOST_MODES = dict.fromkeys(("sign host", "issue host"), "It is for other certificates.")
 _OTPS = dict.fromkeys(("OTP", "OTP for any address"), "It is for certificates.")
-_NO_ADDRESS = dict.fromkeys(_USERS | _HOST_MODES, "A certificate names no host address. The role gets a warning.")
 SSH = Subject(
     "ssh",
     {f"{verb} {kind}": _ssh(f"{verb}/r", kind) for verb in ("sign", "issue") for kind in ("user", "host")}
@@ -201,10 +200,8 @@ SSH = Subject(
         "allowed_users": Restriction("bob", exempt=_HOST_MODES),
         "ttl": Restriction(60, then=_is_usable_later),
         "max_ttl": Restriction(60, then=_is_usable_later),
-        "cidr_list": Restriction(
-            "198.51.100.0/24", exempt=_NO_ADDRESS | {"OTP for any address": "config/zeroaddress overrides it."}
-        ),
-        "exclude_cidr_list": Restriction("192.0.2.0/28", exempt=_NO_ADDRESS),
+        "cidr_list": Restriction("198.51.100.0/24", exempt={"OTP for any address": "config/zeroaddress overrides it."}),
+        "exclude_cidr_list": Restriction("192.0.2.0/28"),
     }
     | _exempt(
         {

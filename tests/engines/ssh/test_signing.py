@@ -87,19 +87,25 @@ async def test_a_role_that_allows_unsupported_keys_has_a_warning(ssh):
     assert (await ssh("read", "roles/r")).data["allowed_user_key_lengths"] == {"rsa": [2048], "dsa": [1024]}
 
 
-async def test_default_host_principals(ssh):
-    limits = {"allow_user_certificates": False, "allow_host_certificates": True}
-    for role, expected in (
-        ({"allowed_domains": "lan,example.com", "allow_subdomains": True}, [b"*.lan", b"*.example.com"]),
-        ({"allowed_domains": "example.com", "allow_bare_domains": True}, [b"example.com"]),
-        ({"allowed_domains": "example.com", "allow_subdomains": True, "allow_empty_principals": True}, []),
-    ):
-        await ssh.role(**limits, **role)
-        assert (await ssh.sign(cert_type="host")).valid_principals == expected
+async def test_a_host_certificate_needs_principals(ssh):
+    limits = {"allow_host_certificates": True, "allow_subdomains": True, "allow_bare_domains": True}
     for domains in ("*", "example.com"):
         await ssh.role(**limits, allowed_domains=domains)
-        with pytest.raises(InvalidRequest, match="globally-valid"):
+        with pytest.raises(InvalidRequest, match="set valid_principals"):
             await ssh.sign(cert_type="host")
+        for name in ("web.example.com", "*.example.com"):
+            assert (await ssh.sign(cert_type="host", valid_principals=name)).valid_principals == [name.encode()]
+    await ssh.role(**limits, allowed_domains="example.com", allow_empty_principals=True)
+    assert (await ssh.sign(cert_type="host")).valid_principals == []
+
+
+async def test_a_role_for_certificates_accepts_only_a_cidr_list_that_limits_nothing(ssh):
+    for limit in ({"cidr_list": "10.0.0.0/8"}, {"cidr_list": "0.0.0.0/0", "exclude_cidr_list": "10.0.0.0/8"}):
+        with pytest.raises(InvalidRequest, match="set source-address"):
+            await ssh.role(**limit)
+    for cidr_list in ("", "0.0.0.0/0", "0.0.0.0/0, ::/0"):
+        await ssh.role(allowed_users="ann", cidr_list=cidr_list, exclude_cidr_list="")
+        assert (await ssh.sign(valid_principals="ann")).valid_principals == [b"ann"]
 
 
 async def test_certificate_without_principals_gets_a_warning(ssh):

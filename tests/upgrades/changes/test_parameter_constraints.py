@@ -92,19 +92,6 @@ def test_certificate_names(api, status, exploit):
     assert status("pki/issue/any", {"common_name": "web"}, {"common_name": []}) == "allowed"
 
 
-def test_default_principals_of_a_host(api, status, exploit):
-    api.write("sys/mounts/ssh", {"type": "ssh"})
-    key = api.write("ssh/config/ca", {"key_type": "ed25519"}).data["public_key"]
-    role = {"key_type": "ca", "allow_host_certificates": True, "allow_bare_domains": True, "allowed_domains": "web,db"}
-    api.write("ssh/roles/hosts", role)
-    request = "ssh/sign/hosts", {"public_key": key, "cert_type": "host"}
-    exploit(*request, {"*": [], "valid_principals": ["web"]})
-    exploit(*request, denied={"valid_principals": ["db"]})
-    assert status(*request, {"public_key": [], "cert_type": ["host"]}) == "allowed"
-    assert status(*request, {"*": [], "valid_principals": ["web,db"]}) == "allowed"
-    assert status(*request, denied={"valid_principals": []}) == "allowed"
-
-
 def test_other_names_of_a_parameter(api, status, exploit):
     api.write("sys/auth/approle", {"type": "approle"})
     role = "auth/approle/role/web"
