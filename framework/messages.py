@@ -227,8 +227,10 @@ class Lease:
     issue_time: float = 0.0  # seconds since the epoch; 0: not issued yet
     # set by a ``@renew`` method: the client receives its data and warnings. It is not stored
     renewal_response: Response | None = None
-    # set for a ``@revoke`` method if the user or machine has lost its access, so its open sessions should end too
+    # set for a ``@revoke`` method if the user or machine has lost its access, which implies ``is_revoked``
     is_holder_revoked: bool = False
+    # set for a ``@revoke`` method if the lease or its token was revoked on request, and did not merely expire
+    is_revoked: bool = False
 
 
 @record_class(frozen=True, slots=True)

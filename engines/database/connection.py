@@ -142,7 +142,7 @@ def is_enabled(details: Mapping[str, Any], name: str) -> bool:
 
 
 def redact_details(details: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the plugin settings without secrets. As in Vault, ``tls_certificate_key`` is not removed."""
+    """Return the plugin settings without secrets, except for those that ``private_keys`` finds."""
     redacted = {name: value for name, value in details.items() if name not in _SECRET_SETTINGS}
     for name in _PATH_OR_PEM_SETTINGS & redacted.keys():
         if "PRIVATE KEY" in str(redacted[name]):  # The setting holds the key itself rather than a file path.
@@ -150,6 +150,15 @@ def redact_details(details: Mapping[str, Any]) -> dict[str, Any]:
     if "connection_url" in redacted:
         redacted["connection_url"] = redact_password(str(redacted["connection_url"]))
     return redacted
+
+
+def private_keys(details: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the settings that contain a private key, such as ``tls_certificate_key``."""
+    return {
+        name: value
+        for name, value in details.items()
+        if "PRIVATE KEY" in str(value) or (name == "tls_certificate_key" and value)
+    }
 
 
 def redact_password(address: str) -> str:
@@ -169,11 +178,8 @@ def _mask_match(match: re.Match[str], prefix: str, password: str) -> str:
     return match[0] if password in _PLACEHOLDERS else f"{prefix}xxxxx"
 
 
-def connection_warnings(details: Mapping[str, Any], updates: Mapping[str, Any]) -> list[str]:
-    """Return warnings about plugin settings that expose secrets or lack a password.
-
-    ``details`` are all settings of the connection, and ``updates`` are those in the request.
-    """
+def connection_warnings(details: Mapping[str, Any]) -> list[str]:
+    """Return warnings about plugin settings that expose secrets or lack a password."""
     warnings = []
     address = str(details.get("connection_url", ""))
     if "{{password}}" in address and not details.get("password") and not is_enabled(details, "self_managed"):
@@ -182,9 +188,5 @@ def connection_warnings(details: Mapping[str, Any], updates: Mapping[str, Any]) 
         warnings.append(
             "Password found in connection_url, use a templated url to enable root rotation and prevent read "
             "access to password information."
-        )
-    if updates.get("tls_certificate_key"):
-        warnings.append(
-            "tls_certificate_key contains a private key, which is visible to anyone who can read this connection."
         )
     return warnings

@@ -22,7 +22,7 @@ from .. import passwords
 from ..accounts import Account, AccountError, PasswordRotator, RotationEvent, find_accepted_password
 from ..name_templates import render
 from .account import DatabaseAccount
-from .connection import Connection, connection_warnings, merge_details
+from .connection import Connection, connection_warnings, merge_details, private_keys
 from .credential_types import generate_rsa_key
 from .leftovers import LeftoverRoutes
 from .servers import DatabaseFailed, DatabaseServer, HostedServer, is_installed, open_server
@@ -248,13 +248,18 @@ class ConnectionRoutes(LeftoverRoutes):
 
     @read("config/{name}")
     async def read_connection(self, req: Request, p: ConnectionName) -> dict[str, Any]:
-        """Read a connection, without its password."""
+        """Read a connection, without its password. Only a caller who may update it sees its private key."""
         raw = await req.storage.get(f"config/{p.name}")
         if raw is None:
             raise NotFound
         connection, cached = Connection.load(raw), self._servers.get(p.name)
         running = (cached and cached[1].version) or connection.plugin_version
-        return connection.wire() | ({"running_plugin_version": running} if running else {})
+        data = connection.wire()
+        # Terraform and Salt compare these settings with what they have written, so they cannot be hidden from everyone.
+        for name, value in private_keys(data["connection_details"]).items():
+            if not req.subrequests().may("update", req.path, {name: value}):
+                del data["connection_details"][name]
+        return data | ({"running_plugin_version": running} if running else {})
 
     async def connection_exists(self, req: Request, p: ConnectionName) -> bool:
         return await req.storage.get(f"config/{p.name}") is not None
@@ -331,7 +336,7 @@ class ConnectionRoutes(LeftoverRoutes):
         req.notify("database/config-write", lambda: {"name": p.name})
         details.pop("username_template", None)
         _, warnings = server.settings.load(details, {})
-        warnings += [*connection_warnings(connection.details, details), *server.warnings]
+        warnings += [*connection_warnings(connection.details), *server.warnings]
         return Response(warnings=warnings) if warnings else None
 
     def _schedule_root_rotation(self, old: Connection, new: Connection) -> Connection:

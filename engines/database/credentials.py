@@ -145,11 +145,15 @@ class CredentialRoutes(ConnectionRoutes, DatabaseRoles):
     async def remove_user(self, req: Request, lease: Lease) -> None:
         """Drop the database user of a lease."""
         statements = await self._removal_statements(lease.internal)
-        if not (lease.is_holder_revoked or statements.get("close_sessions")):
+        requires_closing = lease.is_holder_revoked or statements.get("close_sessions")
+        if not (lease.is_revoked or requires_closing):  # A connection pool may still use the sessions.
             await self._drop_user(req, lease.internal, statements["revocation_statements"])
             return
         _, server = await self.connect(lease.internal["db_name"])
-        if not await server.drop_and_disconnect(statements["revocation_statements"], lease.internal["username"]):
+        is_closed = await server.drop_and_disconnect(statements["revocation_statements"], lease.internal["username"])
+        # Applications revoke their leases whenever they stop. If the plugin can never confirm that the sessions are
+        # closed, each of those revocations would raise a problem that nobody can fix.
+        if not is_closed and (requires_closing or server.confirms_disconnection):
             await server.report_leftover(_OPEN_SESSIONS, lease.internal["username"])
         if lease.is_holder_revoked and await server.has_replicas():
             await server.report_leftover(_REPLICA_SESSIONS, lease.internal["username"])

@@ -63,7 +63,7 @@ class Role(Settings):
     default_ttl: Annotated[int, Field("Default TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
     max_ttl: Annotated[int, Field("Maximum TTL of credentials. 0 uses the mount's setting.", SECONDS)] = 0
     close_sessions: Annotated[
-        bool, Field("Close a user's open database sessions whenever its lease ends, even if it only expires.")
+        bool, Field("Close a user's open database sessions when its lease expires. A revocation always closes them.")
     ] = later_field(False, ignorable=True)  # A release that rejected the role could not revoke its users at all.
 
     def wire(self) -> dict[str, Any]:

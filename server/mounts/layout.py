@@ -29,7 +29,7 @@ namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, generat
                                           batch-keys; in the root namespace also ending/, disabled/, batch-generation
 namespaces/<id>/sys/cubbyhole/<token>/    cubbyholes of tokens
 namespaces/<id>/sys/expire/<time>...      expiry index
-namespaces/<id>/sys/lease/...             leases: id/, token/, entity/, irrevocable/
+namespaces/<id>/sys/lease/...             leases: id/, token/, entity/, irrevocable/, revoked-token/
 """
 
 from __future__ import annotations

@@ -108,11 +108,11 @@ class Namespaces(SharedServices):
             self.expiry_index,
             self.metrics,
             on_revoke=[
-                lambda view, tokens: revoke_session_grants(view, tokens, self.clock),
-                lambda view, tokens: schedule_token_lease_revocation(
-                    view, tokens, self.expiry_index, self.clock.time()
+                lambda view, tokens, _: revoke_session_grants(view, tokens, self.clock),
+                lambda view, tokens, is_expiry: schedule_token_lease_revocation(
+                    view, tokens, is_expiry, self.expiry_index, self.clock.time()
                 ),
-                self._clear_cubbyholes,
+                lambda view, tokens, _: self._clear_cubbyholes(view, tokens),
             ],
         )
         self.root = self._new_tenant(ROOT)

@@ -91,6 +91,8 @@ class DatabaseServer(ABC):
     """Whether the plugin chooses the names of new users. If so, ``create_with_generated_name`` replaces ``create``."""
     drop_ends_sessions: ClassVar[bool] = False
     """Whether the open sessions of a user lose their access when it is dropped."""
+    confirms_disconnection: ClassVar[bool] = False
+    """Whether ``drop_and_disconnect`` always returns True if the root user has sufficient privileges."""
 
     warnings: Sequence[str] = ()
     """Warnings for the client that writes these settings. They are set by ``__init__`` and ``verify``."""

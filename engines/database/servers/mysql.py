@@ -84,6 +84,7 @@ class MySql(BlockingServer):
     """Manages the users of a MySQL or MariaDB server."""
 
     settings = Settings
+    confirms_disconnection = True
     driver_errors = (pymysql.Error, OSError, ValueError)  # ValueError: the host name is invalid.
     rotation_statements = ("ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",)
     credential_types = frozenset({"password", "client_certificate"})

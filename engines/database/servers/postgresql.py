@@ -3,15 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
 import csv
-import hashlib
-import hmac
 import io
-import secrets
 import ssl
-import unicodedata
 from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any
@@ -25,6 +20,7 @@ from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused, UrlServer
 from .connection_pool import ConnectionPool
+from .postgresql_passwords import accepts_hash, scram_hash
 from .postgresql_revocation import SAFE_SEARCH_PATH, LockTimeout, Revocation, limits_lock_wait
 from .root_user import RootSettings, RootUser, change_password
 from .statements import decode_statements, fill_placeholders, placeholder_values, redact_secret
@@ -44,11 +40,12 @@ _CONFLICT_ERRORS = (asyncpg.InternalServerError, asyncpg.DeadlockDetectedError)
 _MAX_ATTEMPTS = 10
 _NO_LOCK = contextlib.nullcontext()
 _DEFAULT_CONNECTIONS = 4  # if no number is set
-_SCRAM_ROUNDS = 4096  # PostgreSQL's default
 
 _EXTEND = ("""ALTER ROLE "{{name}}" VALID UNTIL '{{expiration}}'""",)
 _SET_PASSWORD = ("""ALTER ROLE "{{name}}" WITH PASSWORD '{{password}}'""",)
 _ROTATION_HINT = "check root_rotation_statements; PgBouncer needs auth_query to learn new passwords"
+_HASH_HINT = "if the database does not accept password hashes, set password_authentication=password on the connection"
+_USES_SCRAM = "SELECT 1 WHERE pg_catalog.current_setting('password_encryption') OPERATOR(pg_catalog.=) 'scram-sha-256'"
 _STANDBYS = (
     "SELECT pid FROM pg_stat_replication EXCEPT SELECT active_pid FROM pg_replication_slots WHERE slot_type = 'logical'"
 )
@@ -92,10 +89,11 @@ class Settings(RootSettings):
     password_authentication: Annotated[
         str,
         Field(
-            "If set to scram-sha-256, passwords are hashed before they are sent to the database.",
-            choices=("password", "scram-sha-256"),
+            "How new passwords are sent: scram-sha-256 (as hashes) or password (as plain text, which the database may "
+            "log). By default, they are hashed if the database's password_encryption is scram-sha-256.",
+            choices=("", "password", "scram-sha-256"),
         ),
-    ] = "password"
+    ] = ""
 
 
 class PostgreSql(UrlServer):
@@ -103,6 +101,7 @@ class PostgreSql(UrlServer):
 
     settings = Settings
     credential_types = frozenset({"password", "client_certificate"})
+    confirms_disconnection = True
     max_username_bytes = 63
     username_template = (
         '{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time)'
@@ -127,7 +126,7 @@ class PostgreSql(UrlServer):
         self._options: dict[str, Any] = {"connection_class": Session}
         if settings.tls_ca or settings.tls_certificate or settings.private_key:
             self._options["ssl"] = _build_tls_context(settings, self._url)
-        self._hash_passwords = settings.password_authentication == "scram-sha-256"
+        self._password_authentication = settings.password_authentication
         size = settings.max_open_connections if settings.max_open_connections > 0 else _DEFAULT_CONNECTIONS
         idle = max(settings.max_idle_connections, 0) if settings.max_idle_connections else None
         try:
@@ -230,10 +229,31 @@ class PostgreSql(UrlServer):
     ) -> None:
         """Fill in the placeholders of the statements and run them in one transaction."""
         values = placeholder_values(username, credential, expiration)
-        if credential.password and self._hash_passwords:
+        decoded = decode_statements(statements)
+        is_hashed = bool(credential.password) and await self._should_hash(decoded)
+        if is_hashed:
             values["password"] = scram_hash(credential.password)
-        filled = [fill_placeholders(statement, values) for statement in decode_statements(statements)]
-        await self._execute(filled, tuple(statements), values.get("password", ""))
+        filled = [fill_placeholders(statement, values) for statement in decoded]
+        try:
+            await self._execute(filled, tuple(statements), values.get("password", ""))
+        except DatabaseFailed as error:
+            # Neon and password checkers need the plain text, and have no SQLSTATE in common.
+            if is_hashed and "password" in str(error).lower():
+                raise type(error)(f"{error}; {_HASH_HINT}") from None
+            raise
+
+    async def _should_hash(self, statements: Sequence[str]) -> bool:
+        """Unless the connection chooses, send a hash only if the database would store the same kind of hash anyway."""
+        if self._password_authentication:
+            return self._password_authentication == "scram-sha-256"
+        if not accepts_hash(statements):
+            return False
+        try:
+            async with self._session() as session:
+                status: str = await session.execute(_USES_SCRAM)
+        except Refused:  # Some compatible databases lack the setting.
+            return False
+        return status == "SELECT 1"
 
     async def _execute(self, statements: Sequence[str], lock_key: tuple[str, ...], secret: str = "") -> None:
         """Run statements in one transaction. After a conflict, retry, and serialize the calls with ``lock_key``."""
@@ -310,14 +330,3 @@ def _build_tls_context(settings: Settings, url: Url) -> ssl.SSLContext:
             context, f"{settings.tls_certificate}\n{settings.private_key}", "tls_certificate and private_key"
         )
     return context
-
-
-def scram_hash(password: str) -> str:
-    """Hash a password as PostgreSQL stores it (RFC 5803), so that its logs never contain the password itself."""
-    salt = secrets.token_bytes(16)
-    plain = unicodedata.normalize("NFKC", password).encode()
-    salted = hashlib.pbkdf2_hmac("sha256", plain, salt, _SCRAM_ROUNDS)
-    stored = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
-    server = hmac.digest(salted, b"Server Key", "sha256")
-    salt_text, stored_text, server_text = (base64.b64encode(value).decode() for value in (salt, stored, server))
-    return f"SCRAM-SHA-256${_SCRAM_ROUNDS}:{salt_text}${stored_text}:{server_text}"

@@ -15,7 +15,7 @@ from ....framework.errors import InvalidRequest
 from ....framework.host.optional_packages import extra
 from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
-from . import NO_CREDENTIAL, Credential, DatabaseFailed
+from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused
 from .blocking import BlockingServer
 from .root_user import RootSettings
 from .sqlserver_address import UNSUPPORTED_SECURITY_PARAMETERS, parse_address
@@ -68,6 +68,7 @@ _CONTAINED_USERS = _Statements(
     "REVOKE CONNECT FROM [{{name}}]",
 )
 
+_FIND_SESSIONS = "SELECT session_id FROM sys.dm_exec_sessions WHERE original_login_name = '{{name}}'"
 _FIND_DROPPABLE_USER = (
     "SELECT name FROM sys.database_principals WHERE sid = SUSER_SID('{{name}}') AND EXISTS"
     " (SELECT 1 FROM sys.fn_my_permissions(NULL, 'DATABASE') WHERE permission_name = 'ALTER ANY USER')"
@@ -126,8 +127,14 @@ class SqlServer(BlockingServer):
         return bool(await self._run(lambda execute: execute(find)))
 
     async def drop_and_disconnect(self, statements: Sequence[str], username: str) -> bool:
+        if self._contained:
+            await self.drop(statements, username)
+            return False
+        if statements and await self.exists(username):  # The default revocation does this itself.
+            with contextlib.suppress(Refused):  # The operator's statements may need fewer privileges.
+                await self._run(lambda execute: _lock_out(execute, username), autocommit=True)
         await self.drop(statements, username)
-        return not (statements or self._contained)  # Only the default for logins is known to close the sessions.
+        return not (statements and await self.exists(username))  # A login with a session cannot be dropped.
 
     async def drop(self, statements: Sequence[str], username: str) -> None:
         """Drop the login or contained user with ``statements``, or in the default way if there are none. Does nothing
@@ -248,16 +255,21 @@ def _run_blocking(
         return result
 
 
+def _lock_out(execute: Execute, name: str) -> None:
+    """Disable a login, and kill its sessions."""
+    execute(fill_placeholders(_LOGINS.disable, {"name": name}, TSQL))
+    for session in execute(fill_placeholders(_FIND_SESSIONS, {"name": name}, TSQL)):
+        with contextlib.suppress(mssql_python.Error):  # The session has already closed.
+            execute(f"KILL {session}")
+
+
 def _drop_login(execute: Execute, name: str) -> None:
     """Drop a login and its users in all databases, after killing its sessions, which would prevent that."""
 
     def run(batch: str) -> list[Any]:
         return execute(fill_placeholders(batch, {"name": name}, TSQL))
 
-    run(_LOGINS.disable)
-    for session in run("SELECT session_id FROM sys.dm_exec_sessions WHERE original_login_name = '{{name}}'"):
-        with contextlib.suppress(mssql_python.Error):  # The session has already closed.
-            execute(f"KILL {session}")
+    _lock_out(execute, name)
     for database in run(
         "SELECT name FROM sys.databases WHERE HAS_DBACCESS(name) = 1"
         " AND DATABASEPROPERTYEX(name, 'Updateability') = 'READ_WRITE'"

@@ -45,6 +45,8 @@ class LeaseEntry(StoredRecord):
     error: str = ""  # of the last revocation, if the lease is irrevocable
     # The token's entity and those that created it, each as ``<entity>.<Namespace.token_id>``.
     entities: tuple[str, ...] = later_field((), ignorable=True)
+    # Whether it is due because it was revoked on request, in the background or with a failure, and not by an expiry.
+    is_revoked: bool = later_field(False, ignorable=True)
 
     @property
     def path(self) -> str:
@@ -56,8 +58,9 @@ class LeaseEntry(StoredRecord):
 
     def to_lease(self) -> Lease:
         return Lease(
-            self.kind, self.ttl, self.max_ttl, self.renewable, self.internal, id=self.id, issue_time=self.issue_time
-        )
+            self.kind, self.ttl, self.max_ttl, self.renewable, self.internal, id=self.id, issue_time=self.issue_time,
+            is_revoked=self.is_revoked,
+        )  # fmt: skip
 
 
 def namespace_id_of(lease_id: str) -> str:

@@ -11,6 +11,7 @@ import logging
 import secrets
 from collections import OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from time import perf_counter
 from typing import Any
@@ -22,7 +23,7 @@ from ....framework.errors import CaveauError, Conflict, DamagedEntry, InvalidReq
 from ....framework.metrics import Timing
 from ....framework.records import record_class
 from ....framework.storage import View
-from ....framework.toolkit.intact_reads import IntactView
+from ....framework.toolkit.intact_reads import IntactView, is_stored
 from ....storage.store import MAX_ATTEMPTS as RERUNS
 from ....storage.store import Store, Transaction
 from ....storage.transaction import begin_revocation, on_commit
@@ -90,17 +91,18 @@ class Revocations:
 
     # On request
 
-    async def revoke(self, id_: str, *, force: bool = False) -> None:
+    async def revoke(self, id_: str, *, force: bool = False, is_expiry: bool = False) -> None:
         """Revoke a lease and delete it. Does nothing if it does not exist.
 
-        Raises RevocationFailed if its engine fails. With ``force``, the lease is deleted anyway.
+        Raises RevocationFailed if its engine fails. With ``force``, the lease is deleted anyway. ``is_expiry`` means
+        that nobody has asked for the revocation, because the lease or its token has expired.
         """
         async with self._locks(id_):
             began = perf_counter()
             entry = await self._leases.for_revocation(self._store, id_)
             external = isinstance(entry, LeaseEntry) and self._leases.is_external(entry)
             try:
-                await (self._revoke_external if external else self._revoke_with_precedence)(id_, force)
+                await (self._revoke_external if external else self._revoke_with_precedence)(id_, force, is_expiry)
                 if isinstance(entry, TokenEntry):
                     await self._tokens.trees.wait_until_revoked(entry.key)
             except Unavailable as error:
@@ -120,23 +122,30 @@ class Revocations:
             # An operator's further attempts must not use up the retries, which would make the lease irrevocable.
             if isinstance(entry, LeaseEntry) and not entry.failures:
                 await self._store.run(partial(self._record_failure, id_=id_, error=str(error)))
+            await self._store.run(self._mark_revoked, RERUNS, id_)
             raise
 
-    async def _revoke_external(self, id_: str, force: bool) -> None:
+    async def _mark_revoked(self, txn: Transaction, id_: str) -> None:
+        """Record for later attempts that the lease was revoked on request."""
+        entry = await self._leases.get(txn, id_)
+        if isinstance(entry, LeaseEntry) and not entry.is_revoked:
+            txn.put(self._leases.index.key(id_), replace(entry, is_revoked=True).dump())
+
+    async def _revoke_external(self, id_: str, force: bool, is_expiry: bool) -> None:
         """Revoke a secret in another system. Only a second attempt has precedence, since that system may be slow."""
         try:
-            await self._store.run(self._revoke_entry, 1, id_, force)
+            await self._store.run(self._revoke_entry, 1, id_, force, is_expiry)
         except Unavailable:  # it has conflicted, usually with a renewal
-            await self._revoke_with_precedence(id_, force, 1)
+            await self._revoke_with_precedence(id_, force, is_expiry, 1)
 
-    async def _revoke_with_precedence(self, id_: str, force: bool, attempts: int = RERUNS) -> None:
+    async def _revoke_with_precedence(self, id_: str, force: bool, is_expiry: bool, attempts: int = RERUNS) -> None:
         async def revoke_entry(txn: Transaction) -> None:
             begin_revocation(txn)
-            await self._revoke_entry(txn, id_, force)
+            await self._revoke_entry(txn, id_, force, is_expiry)
 
         await self._store.run(revoke_entry, attempts)
 
-    async def _revoke_entry(self, txn: Transaction, id_: str, force: bool) -> None:
+    async def _revoke_entry(self, txn: Transaction, id_: str, force: bool, is_expiry: bool) -> None:
         """Revoke a lease or token within ``txn``. Raises RevocationFailed if the engine fails, unless ``force`` is
         set.
         """
@@ -151,6 +160,7 @@ class Revocations:
                 mount, request = self._leases.build_request(txn, entry, "revoke")
                 lease, is_external = entry.to_lease(), self._leases.is_external(entry)
                 lease.is_holder_revoked = is_external and await self._is_holder_revoked(entry)
+                lease.is_revoked = entry.is_revoked or lease.is_holder_revoked or not is_expiry
                 async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS if is_external else None):
                     await mount.engine.revoke(request, lease)
             except (Conflict, Sealed, StoreError):
@@ -161,18 +171,19 @@ class Revocations:
                 _log.warning("lease %s was deleted, but its secret may remain valid: %s", id_, failure_message(error))
             self._delete_lease(txn, entry)
 
-    async def revoke_later(self, id_: str) -> None:
-        """Make a lease due now, as if it had expired. An irrevocable lease is tried again."""
-        await self._store.run(partial(self._make_due, id_=id_))
+    async def revoke_later(self, id_: str, *, is_expiry: bool = False) -> None:
+        """Like ``revoke``, but in the background. An irrevocable lease is tried again."""
+        await self._store.run(partial(self._make_due, id_=id_, is_expiry=is_expiry))
         self._expiry.wake()
 
-    async def _make_due(self, txn: Transaction, id_: str) -> None:
+    async def _make_due(self, txn: Transaction, id_: str, is_expiry: bool) -> None:
         """Revoke the token ``id_``, or mark the lease ``id_`` as expired now and reset its failure count."""
         entry = await self._leases.for_revocation(txn, id_)
         if isinstance(entry, TokenEntry):
             await self._tokens.trees.revoke(txn, entry.key)
         elif entry is not None:
-            self._mark_expired(txn, entry, due=self._clock.time(), failures=0, error="")
+            is_revoked = entry.is_revoked or not is_expiry
+            self._mark_expired(txn, entry, due=self._clock.time(), failures=0, error="", is_revoked=is_revoked)
 
     def _mark_expired(self, txn: Transaction, entry: LeaseEntry, **changes: Any) -> None:
         now = self._clock.time()
@@ -329,14 +340,21 @@ class Revocations:
         id_ = unescape(due.id)
         entry = await self._leases.get(self._store, id_)
         if isinstance(entry, LeaseEntry) and self._expiry.key(entry.due, LEASE_KIND, due.id) == due.key:
-            await self._revoke_or_reschedule(id_)
+            await self._revoke_or_reschedule(id_, is_expiry=True)
         else:  # the lease was deleted or renewed
             await self._store.remove(due.key)
 
     async def _expire_token_leases(self, due: DueEntry) -> None:
         """Revoke all leases of a revoked token, and then delete the index entry."""
-        await self._run_steps(due, self._token_lease_pointers(due.id), partial(self._revoke_by_pointer, token=due.id))
-        await self._store.remove(due.key)
+        marker = _revoked_token_key(due.id)
+
+        async def finish(txn: Transaction) -> None:
+            txn.delete(due.key)
+            txn.delete(marker)
+
+        revoke = partial(self._revoke_by_pointer, token=due.id, is_expiry=not await is_stored(self._store, marker))
+        await self._run_steps(due, self._token_lease_pointers(due.id), revoke)
+        await self._store.run(finish)
 
     async def _token_lease_pointers(self, key: str) -> AsyncIterator[str]:
         after = ""
@@ -345,14 +363,14 @@ class Revocations:
                 yield name
             after = names[-1]
 
-    async def _revoke_by_pointer(self, name: str, token: str) -> None:
+    async def _revoke_by_pointer(self, name: str, token: str, is_expiry: bool) -> None:
         """Revoke a lease, given the name of its pointer from a token. The lease can belong to a child namespace."""
         namespace, _, id_ = name.partition(".")
         revocations = self if namespace == self._namespace.id else await self._others(namespace)
         if revocations is None:  # the namespace was deleted with everything in it
             await self._store.remove(token_leases_prefix(token) + name)
         else:
-            await revocations._revoke_or_reschedule(unescape(id_))  # noqa: SLF001
+            await revocations._revoke_or_reschedule(unescape(id_), is_expiry=is_expiry)  # noqa: SLF001
 
     async def _expire_under_prefix(self, due: DueEntry) -> None:
         """Revoke the leases under a prefix that were issued up to the entry's time, and then delete the entry."""
@@ -382,11 +400,13 @@ class Revocations:
 
         await _run_concurrently(ids, step)
 
-    async def _revoke_or_reschedule(self, id_: str) -> None:
+    async def _revoke_or_reschedule(self, id_: str, *, is_expiry: bool = False) -> None:
         """Revoke a lease. If that fails, schedule a retry, and eventually mark the lease as irrevocable."""
         try:
-            await self.revoke(id_)
+            await self.revoke(id_, is_expiry=is_expiry)
         except RevocationFailed as error:
+            if not is_expiry:
+                await self._store.run(self._mark_revoked, RERUNS, id_)
             await self._store.run(partial(self._record_failure, id_=id_, error=str(error)))
 
     async def _record_failure(self, txn: Transaction, id_: str, error: str) -> None:
@@ -426,12 +446,12 @@ class Revocations:
             token = own_token_key or LeaseEntry.load(raw).token
             if token and await self._tokens.by_key(self._store, token) is None:
                 repaired += 1
-                await (self.revoke(id_) if own_token_key else self.revoke_later(id_))
+                await (self.revoke(id_) if own_token_key else self.revoke_later(id_, is_expiry=True))
         return repaired
 
 
 async def schedule_token_lease_revocation(
-    view: View, tokens: Sequence[TokenEntry], expiry_index: ExpiryIndex, now: float
+    view: View, tokens: Sequence[TokenEntry], is_expiry: bool, expiry_index: ExpiryIndex, now: float
 ) -> None:
     """Make the leases of tokens due, in the transaction that revokes the tokens."""
     owners, yielder = list[str](), CooperativeYield()
@@ -441,8 +461,15 @@ async def schedule_token_lease_revocation(
         await yielder.maybe_yield()
     for key in owners:
         expiry_index.add(view, token_namespace_prefix(key), now, _TOKEN_LEASES_KIND, key)
+        if not is_expiry:
+            view.put(_revoked_token_key(key), b"")
     if owners:
         on_commit(view, expiry_index.wakeup.set)
+
+
+def _revoked_token_key(token_key: str) -> str:
+    """Return the key that exists while the leases of a token are being revoked, unless the token has merely expired."""
+    return f"{token_namespace_prefix(token_key)}sys/lease/revoked-token/{token_key}"
 
 
 def _can_have_logins(prefix: str) -> bool:

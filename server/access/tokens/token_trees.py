@@ -34,21 +34,33 @@ DISABLED_MOUNTS_PREFIX = f"{ROOT.prefix}sys/token/disabled/"
 """``<namespace id>.<mount point>`` here has the time until which the mount has issued tokens, in milliseconds since the
 epoch."""
 _MAX_DESCENDANTS_PER_TXN = 64  # maximum number of descendants that are deleted in one transaction
-# stored value for a frontier token whose children become orphans; otherwise the value is empty
+# stored values for a frontier token whose children become orphans, or whose tree has expired; otherwise it is empty
 _ORPHAN_MARKER = b"spare"
+_EXPIRY_MARKER = b"expired"
 _RETRY_SECONDS = 5.0
 
 
 @record_class(slots=True, eq=False)
 class _Tree:
     """An unfinished revocation. ``remaining`` is its part of the frontier. With ``orphan_children``, children are
-    kept.
+    kept. ``is_expiry`` means that the root has expired or is used up, and was not revoked on request.
     """
 
     root: str
     orphan_children: bool
+    is_expiry: bool = False
     remaining: set[str] = field(default_factory=set)
     done: asyncio.Event = field(default_factory=asyncio.Event)
+
+    @classmethod
+    def load(cls, root: str, marker: bytes | None) -> _Tree:
+        return cls(root, marker == _ORPHAN_MARKER, marker == _EXPIRY_MARKER)
+
+    @property
+    def marker(self) -> bytes:
+        if self.orphan_children:
+            return _ORPHAN_MARKER
+        return _EXPIRY_MARKER if self.is_expiry else b""
 
 
 class StoredTokens(Protocol):
@@ -56,7 +68,7 @@ class StoredTokens(Protocol):
 
     disabled: DisabledMounts
     revocations: Timing
-    on_revoke: list[Callable[[View, Sequence[TokenEntry]], Awaitable[None]]]
+    on_revoke: list[Callable[[View, Sequence[TokenEntry], bool], Awaitable[None]]]
 
     async def by_key(self, view: ReadView, key: str) -> TokenEntry | None: ...
     async def for_revocation(self, view: ReadView, key: str) -> TokenEntry | None: ...
@@ -77,15 +89,13 @@ class TokenTrees:
     async def open(self, store: Store) -> None:
         """Resume the revocations that were interrupted by a seal or a crash."""
         for key in await store.list(FRONTIER_PREFIX):
-            self._advance_frontier(
-                _Tree(key, await get_intact(store, FRONTIER_PREFIX + key) == _ORPHAN_MARKER), key, [key]
-            )
+            self._advance_frontier(_Tree.load(key, await get_intact(store, FRONTIER_PREFIX + key)), key, [key])
         await self._tokens.disabled.load(store)
 
     async def sync_from_store(self, store: Store) -> None:
         """Load the frontier that another node is working on."""
         stored = [(key, await store.get(FRONTIER_PREFIX + key)) for key in await store.list(FRONTIER_PREFIX)]
-        self.frontier = {key: _Tree(key, raw == _ORPHAN_MARKER) for key, raw in stored if raw is not None}
+        self.frontier = {key: _Tree.load(key, raw) for key, raw in stored if raw is not None}
         await self._tokens.disabled.load(store)
 
     def close(self) -> None:
@@ -94,7 +104,13 @@ class TokenTrees:
             tree.done.set()
 
     async def revoke(
-        self, view: View, key: str, *, orphan_children: bool = False, limit: int = _MAX_DESCENDANTS_PER_TXN
+        self,
+        view: View,
+        key: str,
+        *,
+        orphan_children: bool = False,
+        is_expiry: bool = False,
+        limit: int = _MAX_DESCENDANTS_PER_TXN,
     ) -> bool:
         """Delete a token and everything that depends on it. Return False if it does not exist.
 
@@ -105,7 +121,7 @@ class TokenTrees:
         first = await self._tokens.for_revocation(view, key)
         if first is None:
             return False
-        await self._revoke_batch(view, _Tree(key, orphan_children), key, first, limit)
+        await self._revoke_batch(view, _Tree(key, orphan_children, is_expiry), key, first, limit)
         self._tokens.revocations.observe(perf_counter() - began)
         return True
 
@@ -190,7 +206,7 @@ class TokenTrees:
                 await yielder.maybe_yield()
             await yielder.maybe_yield()
         for cleanup in tokens.on_revoke:
-            await cleanup(view, to_delete)
+            await cleanup(view, to_delete, tree.is_expiry)
         for pointer in pointers:
             view.delete(pointer)
         for entry in to_orphan:
@@ -201,7 +217,7 @@ class TokenTrees:
             view.delete(FRONTIER_PREFIX + key)
         for pending_key in remaining:
             if pending_key not in self.frontier:
-                view.put(FRONTIER_PREFIX + pending_key, _ORPHAN_MARKER if tree.orphan_children else b"")
+                view.put(FRONTIER_PREFIX + pending_key, tree.marker)
         if remaining or tree.remaining:
             on_commit(view, lambda: self._advance_frontier(tree, key, remaining))
 

@@ -64,8 +64,10 @@ def new_batch_generation() -> bytes:
     return random_id().encode()
 
 
-Cleanup = Callable[[View, Sequence[TokenEntry]], Awaitable[None]]
-"""Deletes data that belongs to revoked tokens, in the same transaction. It must read before it writes."""
+Cleanup = Callable[[View, Sequence[TokenEntry], bool], Awaitable[None]]
+"""Deletes data that belongs to revoked tokens, in the same transaction. It must read before it writes.
+
+The last argument says whether they, or an ancestor, have merely expired."""
 
 
 class TokenStore:
@@ -382,7 +384,7 @@ class TokenStore:
     async def revoke_if_used_up(self, view: View, key: str) -> None:
         entry = await self.by_key(view, key)
         if entry is not None and entry.num_uses < 0:
-            await self.trees.revoke(view, key)
+            await self.trees.revoke(view, key, is_expiry=True)
 
     def children(self, key: str) -> str:
         """Return the storage prefix under which the children of a token are recorded."""
@@ -447,7 +449,7 @@ class TokenStore:
         except DamagedEntry:
             expired = True  # a renewal would have moved its entry in the expiry index
         if expired:
-            await self.trees.revoke(view, key, limit=_MAX_DESCENDANTS_ON_EXPIRY)
+            await self.trees.revoke(view, key, is_expiry=True, limit=_MAX_DESCENDANTS_ON_EXPIRY)
 
     async def tidy(self, store: Store, namespace: Namespace) -> tuple[int, int]:
         """Delete a namespace's child pointers and cubbyholes of deleted tokens, and return the number of each.

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+from functools import partial
 
 import pytest
 from caveau.engines.database.connection import Connection
@@ -214,3 +215,24 @@ async def test_an_unverified_connection_can_be_reset_while_its_database_is_down(
     await server.call("update", "database/config/pg", settings | {"verify_connection": False})
     assert (await server.call("update", "database/reset/pg")).data is None
     await server.seal()
+
+
+@pytest.mark.parametrize("setting", ["tls_certificate_key", "tls_certificate"])
+async def test_only_a_caller_who_may_update_a_private_key_reads_it(databases, setting):
+    key = "-----BEGIN PRIVATE KEY-----"
+    stored = Connection(plugin_name="mysql-database-plugin", details={setting: key, "tls_ca": "public"})
+    await databases.server.tenant.router.get("database/").engine.system.transact(partial(_put_connection, stored))
+    for rule, expected in (
+        ('capabilities = ["read"]', {}),
+        ('capabilities = ["read", "update"]\nallowed_parameters = { allowed_roles = [] }', {}),
+        ('capabilities = ["read", "update"]', {setting: key}),
+    ):
+        await databases.server.policy("reader", f'path "database/config/*" {{ {rule} }}')
+        response = await databases.server.call(
+            "read", "database/config/a", token=await databases.server.token(["reader"])
+        )
+        assert response.data["connection_details"] == {"tls_ca": "public", **expected}
+
+
+async def _put_connection(connection, view):
+    view.put("config/a", connection.dump())

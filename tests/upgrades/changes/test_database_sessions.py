@@ -53,13 +53,12 @@ def revoke(api, user):
     return api.call("POST", "sys/leases/revoke", {"lease_id": user.body["lease_id"], "sync": True})
 
 
-def test_only_offboarding_or_the_option_closes_a_mysql_session(release, api, mysql):
+def test_offboarding_closes_a_mysql_session(release, api, mysql):
     ann = configure(api, "mysql", mysql.settings, creation_statements=CREATE)
     users = [api.require("GET", "database/creds/app", token=token) for token in (ann["client_token"],) * 2 + (None,)]
     with contextlib.ExitStack() as stack:
-        pooled, *others = (stack.enter_context(connect(mysql, user.data)) for user in users)
+        _, *others = (stack.enter_context(connect(mysql, user.data)) for user in users)
         assert revoke(api, users[0]).ok
-        assert is_open(pooled)
         assert "leftovers" not in api.write(f"identity/entity/id/{ann['entity_id']}/offboard").data
         api.write("database/roles/app", {"close_sessions": True})
         assert revoke(api, users[2]).ok
@@ -83,7 +82,7 @@ def test_a_mysql_session_cannot_hide_in_a_routine_of_another_user(release, api, 
             assert not is_open(session)
 
 
-def test_only_offboarding_or_a_lifted_row_policy_closes_a_postgresql_session(release, api, postgresql):
+def test_offboarding_or_a_lifted_row_policy_closes_a_postgresql_session(release, api, postgresql):
     group = database = postgresql.create_database()
     postgresql.psql(
         f"""CREATE ROLE {group}; CREATE TABLE pay AS VALUES (1), (2); GRANT SELECT ON pay TO {group};
@@ -105,10 +104,7 @@ def test_only_offboarding_or_a_lifted_row_policy_closes_a_postgresql_session(rel
         finally:
             session.terminate()
 
-    pooled, held, restricted = (
-        api.require("GET", "database/creds/app", token=token) for token in (*[ann["client_token"]] * 2, None)
-    )
-    assert asyncio.run(rows_after(lambda: revoke(api, pooled), pooled, group)) == 1
+    held, restricted = (api.require("GET", "database/creds/app", token=token) for token in (ann["client_token"], None))
     rows = asyncio.run(rows_after(lambda: api.write(f"identity/entity/id/{ann['entity_id']}/offboard"), held, group))
     with release.fixed():
         assert rows == 0

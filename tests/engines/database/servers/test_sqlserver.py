@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
 import ssl
 import threading
@@ -264,3 +265,16 @@ async def test_the_sessions_of_a_contained_user_are_not_reported_as_closed(datab
     await server.create(["CREATE USER [someone] WITH PASSWORD = 'Password-1'"], "someone", Credential(), 0)
     assert not await server.drop_and_disconnect((), "someone")
     assert not await server.exists("someone")
+
+
+async def test_sessions_are_closed_before_the_operators_statements(database):
+    import mssql_python
+
+    server = SqlServer(database.settings("encrypt=disable"))
+    await server.create(["CREATE LOGIN [someone] WITH PASSWORD = 'Password-1'"], "someone", Credential(), 0)
+    address = f"Server=127.0.0.1,{database.port};Encrypt=no;UID=someone;PWD=Password-1"
+    session = await asyncio.to_thread(mssql_python.connect, address, autocommit=True)
+    assert await server.drop_and_disconnect(["DROP LOGIN [{{name}}]"], "someone")
+    assert not await server.exists("someone")
+    with contextlib.suppress(mssql_python.Error):
+        await asyncio.to_thread(session.close)

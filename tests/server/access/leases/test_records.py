@@ -228,7 +228,7 @@ async def test_an_irrevocable_lease_is_listed_until_it_is_tried_again(db):
     db.tenant.namespaces.expiry_index.wakeup.clear()
     await db.tenant.revocations.revoke_later(first.id)
     now = db.clock.time()
-    assert await record(db, first.id) == replace(first, error="", failures=0, due=now, expire_time=now)
+    assert await record(db, first.id) == replace(first, error="", failures=0, due=now, expire_time=now, is_revoked=True)
     assert await db.tenant.leases.list_irrevocable() == [second]
     assert db.tenant.namespaces.expiry_index.wakeup.is_set()
 
@@ -446,7 +446,8 @@ async def test_the_leases_of_a_revoked_token_are_due_immediately(db, monkeypatch
     await db.tenant.revocations.revoke(lease_id(without_leases))
     assert (await keys(db), soon.is_set()) == (before, False)
     await db.tenant.revocations.revoke(lease_id(owner))
-    assert (await keys(db) - before, soon.is_set()) == ({expiry_key(db.clock.time(), owner.key, "leases-of")}, True)
+    expected = {expiry_key(db.clock.time(), owner.key, "leases-of"), f"lease/revoked-token/{owner.key}"}
+    assert (await keys(db) - before, soon.is_set()) == (expected, True)
     await db.reap()
     assert await keys(db) == set()
     assert db.users.users == {f"db/{name}.x": 1 for name in "abcdef"}

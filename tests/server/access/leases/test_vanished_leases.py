@@ -28,7 +28,7 @@ async def test_a_lease_that_is_force_revoked_just_after_a_failed_revocation_stay
     id_, revocations = await issue_lease(db, ttl=60), db.tenant.revocations
     db.users.broken, revoke = "the database is down", revocations.revoke
 
-    async def fail_then_force(id_):
+    async def fail_then_force(id_, is_expiry):
         try:
             await revoke(id_)
         finally:

@@ -36,7 +36,7 @@ async def create_family(bare, namespace=ROOT):
 async def test_a_damaged_token_is_revoked_with_its_parent(bare, namespace):
     family, cleaned_up = await create_family(bare, namespace), []
 
-    async def clean_up(view, entries):
+    async def clean_up(view, entries, is_expiry):
         cleaned_up.extend((entry.key, entry.namespace) for entry in entries)
 
     bare.tokens.on_revoke.append(clean_up)

@@ -98,7 +98,7 @@ async def test_a_large_family_stays_in_the_stored_frontier_until_it_is_deleted(b
     await bare.write(bare.tokens.trees.revoke, key, limit=0)
     frontiers = []
 
-    async def record(view, entries):
+    async def record(view, entries, is_expiry):
         frontiers.append(key in bare.stored(FRONTIER_PREFIX) or not bare.stored(bare.tokens.children(key)))
 
     bare.tokens.on_revoke.append(record)
@@ -118,7 +118,7 @@ async def test_a_reference_to_a_missing_child_is_deleted_with_the_parent(bare):
 
 
 async def test_cleanups_get_all_revoked_tokens_and_their_transaction(bare):
-    async def cleanup(view, entries):
+    async def cleanup(view, entries, is_expiry):
         for entry in entries:
             view.put(f"cleaned/{entry.key}", b"")
 
@@ -146,7 +146,7 @@ async def test_a_failing_revocation_is_reported_and_retried_after_the_others(bar
     attempts, problems = [], []
     bare.store.problems.subscribe(lambda problem, is_present: problems.append(problem))
 
-    async def fail_once(view, entries):
+    async def fail_once(view, entries, is_expiry):
         attempts.append(entries[0].parent)
         if len(attempts) == 1:
             raise OSError

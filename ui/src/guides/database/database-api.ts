@@ -59,7 +59,6 @@ export async function createConnection(
     connection_url: url,
     username,
     password,
-    password_authentication: "scram-sha-256",
     ...(caCertificate ? { tls_ca: caCertificate } : {}),
   });
 }
