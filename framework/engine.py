@@ -15,7 +15,7 @@ import typing
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol, TypeVar, runtime_checkable
 
 from .adoption import NewMount, OldMount, find_adopt_function
 from .backoff import Backoff
@@ -25,6 +25,7 @@ from .external_keys import ExternalKey
 from .leases import LeaseKind, kinds
 from .messages import Auth, Client, Intent, Lease, Request, Response, WrapInfo
 from .metrics import Value
+from .misspellings import reject_misspelled_restrictions
 from .params import Params
 from .problems import Job, Problems
 from .recent_cache import SHORT_IDLE_SECONDS, RecentCache
@@ -83,6 +84,12 @@ class System(Protocol):
 
     def public_url(self) -> str:
         """Return the URL of this mount below the server's public address, or "" if the server has none."""
+
+    def signs_listener(self) -> bool:
+        """Return whether this mount issues the server's own TLS certificate, so that clients trust its CA for it."""
+
+    async def is_certificate_revoked(self, der: bytes) -> bool:
+        """Return whether a PKI mount of this namespace has revoked a certificate, other than by a lease's expiry."""
 
     def is_local(self) -> bool:
         """Return whether the mount was enabled with ``local``."""
@@ -197,6 +204,13 @@ class Context:
 
 
 _JOB_BACKOFF = Backoff(60.0, 600.0)  # leaves several attempts in the shortest rotation window
+
+
+@runtime_checkable
+class CertificateAuthority(Protocol):
+    """An engine that ``System.is_certificate_revoked`` consults."""
+
+    async def has_revoked_certificate(self, storage: ReadView, der: bytes) -> bool: ...
 
 
 class Engine:
@@ -393,7 +407,10 @@ class Engine:
 
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
         """Parse the parameters of a request to ``route``, and return them with any warnings."""
-        return route.params.load(data, captures)
+        params, warnings = route.params.load(data, captures)
+        if warnings:  # Each unknown field causes one.
+            reject_misspelled_restrictions(params, data)
+        return params, warnings
 
     async def handle(self, req: Request) -> Any:
         """Match, parse and call in one step, for tests and for callers without a pipeline."""

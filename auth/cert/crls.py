@@ -9,6 +9,7 @@ from typing import Annotated, Any
 
 import orjson
 from cryptography import x509
+from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
 from ...framework.clients.http_client import HttpClient, TransportError
@@ -79,9 +80,12 @@ class Crls(Entries):
         return None if raw is None else self._crl_cache(f"{self.context.uuid}/{name}", raw)
 
     async def is_revoked(self, req: Request, path: Sequence[x509.Certificate]) -> bool:
-        """Return whether any CRL revokes a certificate in the chain. Outdated CRLs are first refreshed from their
-        URL.
+        """Return whether a PKI mount of the namespace, or any CRL, revokes a certificate in the chain. Outdated CRLs
+        are first refreshed from their URL.
         """
+        for certificate in path:
+            if await self.system.is_certificate_revoked(certificate.public_bytes(Encoding.DER)):
+                return True
         serials, now = {str(certificate.serial_number) for certificate in path}, self.clock.time()
         for name in await req.storage.list("crl/"):
             crl = await self.get_crl(req.storage, name)

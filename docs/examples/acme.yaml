@@ -2,4 +2,3 @@
 pki/config/acme:
   enabled: true
   allowed_roles: [home]
-  default_directory_policy: role:home

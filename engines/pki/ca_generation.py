@@ -141,7 +141,7 @@ class CaGenerationBase(IssuanceBase):
         capped.
         """
         limits = RoleFields(not_before_duration=p.not_before_duration, not_after=p.not_after)
-        return compute_validity(p, limits, self.mount_ttls(), self.clock.time())
+        return compute_validity(p, limits, self.mount_ttls(), self.clock.time(), may_backdate=True)
 
     async def url_warnings(self, storage: ReadView, suffix: str = "") -> list[str]:
         """Return a warning, with ``suffix`` appended, if the mount puts no AIA or CRL URLs in certificates."""

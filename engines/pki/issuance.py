@@ -35,7 +35,7 @@ from .signature_algorithms import algorithm
 from .store import Cluster
 from .x509_extensions import Extensions
 
-__all__ = ["Cluster", "IssuanceBase", "IssuedCertificate"]
+__all__ = ["Cluster", "IssuanceBase", "IssuedCertificate", "is_for_servers"]
 
 _SECONDS_PER_DAY = 86400
 _MAX_INLINE_CSR_BYTES = 4096
@@ -113,7 +113,11 @@ class IssuanceBase(RevocationStore):
             if role.allowed_uri_sans_template
             else None
         )
-        sans = names if exclude_common_name else names.with_common_name(is_for_servers=_is_for_servers(role))
+        sans = names
+        if not exclude_common_name or names.trusted_common_address in names.omitted:
+            sans = names.with_common_name(is_for_servers=is_for_servers(role))
+        elif (address := names.trusted_common_address) and is_for_servers(role):
+            name_policy.check_ip_sans(replace(names, addresses=(address,)), role)
         if role.enforce_hostnames:
             sans = sans.without_invalid_hosts()
         name_policy.check(
@@ -255,7 +259,7 @@ def _check_role_allows_key(key: PublicKey, role: RoleFields) -> None:
         raise InvalidRequest(f"role requires a minimum of a {role.key_bits}-bit key, but CSR's key is {bits} bits")
 
 
-def _is_for_servers(role: RoleFields) -> bool:
+def is_for_servers(role: RoleFields) -> bool:
     """Return whether a TLS client could accept the role's certificates from a server."""
     names = (*(usage for flag, usage in FLAGS.items() if getattr(role, flag)), *role.ext_key_usage)
     usages = set(x509_extensions.extended_key_usage_oids(names, tuple(role.ext_key_usage_oids)))

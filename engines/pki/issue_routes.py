@@ -17,7 +17,7 @@ from ...framework.vault_types import no_problem
 from . import pem, responses
 from .csr_parser import SigningRequest
 from .fields import CertificateFormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
-from .issuance import IssuanceBase, IssuedCertificate
+from .issuance import IssuanceBase, IssuedCertificate, is_for_servers
 from .keypairs import PrivateKey, PublicKey, generate
 from .name_policy import ForbiddenAlternativeName, compare_alt_names
 from .names import Address, Names, authorize_sans, omission_warnings, requested_names
@@ -84,7 +84,7 @@ class IssueRoutes(IssuanceBase):
             warnings.append("parameters key_type and key_bits ignored as role had specific values")
         names = requested_names(p)
         compare_alt_names(p.alt_names, role)
-        common_name = "" if p.exclude_cn_from_sans else p.common_name
+        common_name = p.common_name if _certifies_common_name(p, names, role) else ""
         omitted = authorize_sans(req, alt_names=p.alt_names, common_name=common_name)
         warnings += omission_warnings(omitted)
         private = await generate(type_, bits)
@@ -120,7 +120,8 @@ class IssueRoutes(IssuanceBase):
         if not (role.use_csr_sans and csr.names.has_sans):
             omitted += authorize_sans(req, alt_names=p.alt_names)
         # With use_csr_sans, the role lets the CSR choose addresses, as in Vault.
-        if not (p.exclude_cn_from_sans or (role.use_csr_sans and names.common_name == csr.names.common_name)):
+        is_chosen_by_csr = role.use_csr_sans and names.common_name == csr.names.common_name
+        if _certifies_common_name(p, names, role) and not is_chosen_by_csr:
             source = "common_name" if names.common_name == p.common_name else "csr"
             omitted += authorize_sans(req, **{source: names.common_name})
         warnings += omission_warnings(omitted)
@@ -166,7 +167,7 @@ class IssueRoutes(IssuanceBase):
             certificate is not None
             and certificate.not_valid_after_utc.timestamp() > self.clock.time() + _EXPIRY_MARGIN_SECONDS
         ):
-            await self.revoke_certificate(req.storage, certificate)
+            await self.revoke_certificate(req.storage, certificate, is_expiry=not lease.is_revoked)
 
     async def _sign_leaf(
         self, req: Request, p: Leaf, role: RoleFields, names: Names, key: PublicKey
@@ -199,6 +200,11 @@ class IssueRoutes(IssuanceBase):
             ttl = int(data["expiration"] - self.clock.time())
             lease = Lease("certificate", ttl, ttl, renewable=False, internal={"serial_number": issued.serial})
         return Response(data=data, warnings=[*issued.warnings, *warnings], lease=lease)
+
+
+def _certifies_common_name(p: Leaf, names: Names, role: RoleFields) -> bool:
+    """Return whether the common name becomes a SAN, or is an address that clients trust like one."""
+    return not p.exclude_cn_from_sans or (names.trusted_common_address is not None and is_for_servers(role))
 
 
 def _issuer_ref(req: Request, p: Leaf, role: RoleFields) -> str:

@@ -11,6 +11,8 @@ from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.wire import format_duration, parse_moment
 
+_BACKDATING_ALLOWANCE_SECONDS = 3600  # for clients that subtract a few minutes to allow for slow clocks
+
 
 class ValidityRequest(Protocol):
     """The fields of a request that set the validity period. ``ttl`` is in seconds, the times are in RFC 3339 format."""
@@ -59,11 +61,13 @@ def parse_timestamp(text: str, field_name: str) -> float:
         raise InvalidRequest(f"{field_name}: {error}; expected a form such as 2030-12-31T00:00:00Z") from None
 
 
-def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: MountTtls, now: float) -> Lifetime:
+def compute_validity(
+    requested: ValidityRequest, limits: ValidityLimits, mount: MountTtls, now: float, *, may_backdate: bool = False
+) -> Lifetime:
     """Return the validity period of a certificate issued at ``now``, within the limits of the role and the mount.
 
     ``limit_to_issuer_expiry`` applies the issuer's limit. Raises InvalidRequest if the request violates the role's
-    bounds.
+    bounds. ``may_backdate`` is for requests from those who control a CA or a role, whose ``not_before`` has no limit.
     """
     if requested.not_after and limits.not_after_bound == "forbid":
         raise InvalidRequest("not_after_bound is set to forbid. not_after cannot be provided.")
@@ -110,6 +114,13 @@ def compute_validity(requested: ValidityRequest, limits: ValidityLimits, mount: 
     if not_after <= now:
         raise InvalidRequest(f"the certificate would already be expired: not_after is {rfc3339(not_after)}")
     not_before = _compute_not_before(requested, limits, now)
+    earliest = now - max(limits.not_before_duration, _BACKDATING_ALLOWANCE_SECONDS)
+    if not_before < earliest and not (limits.not_before or may_backdate):
+        warnings.append(
+            f"not_before {rfc3339(not_before)} is earlier than the role's not_before_duration permits, so the "
+            f"certificate is valid from {rfc3339(earliest)}"
+        )
+        not_before = earliest
     if not_before > not_after:
         raise InvalidRequest(
             f"The certificate's Not Before ({rfc3339(not_before)}) is later than the certificate's Not After"

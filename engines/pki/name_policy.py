@@ -51,7 +51,7 @@ def check(
             is_bare = role.allow_bare_domains and host.lower() in map(str.lower, domains)
             if suffixes and not is_bare and not host.endswith(tuple(suffixes)):
                 vault_would_reject("a name matches allowed_domains only if letter case is ignored")
-    _check_ip_sans(names, role)
+    check_ip_sans(names, role)
     _check_uris(names, uri_patterns)
     _check_other_sans(names, role)
     for text, patterns, message in (
@@ -150,7 +150,7 @@ def _escape_glob(pattern: str) -> str:
     return pattern.replace("[", "[[]").replace("?", "[?]")
 
 
-def _check_ip_sans(names: Names, role: RoleFields) -> None:
+def check_ip_sans(names: Names, role: RoleFields) -> None:
     """Raise ForbiddenAlternativeName if the role does not allow one of the requested IP SANs."""
     if names.addresses and not role.allow_ip_sans:
         raise ForbiddenAlternativeName(

@@ -75,8 +75,8 @@ class Names:
         elif (address := ip_address(name)) is not None:
             if address not in self.omitted:
                 addresses = unique((address, *addresses))
-            elif is_for_servers and not any(map(_HOST.fullmatch, hosts)):  # A role may drop the other DNS names.
-                # Without a DNS SAN, curl trusts the common name. As in Vault, the address therefore becomes one.
+            elif is_for_servers and self.trusted_common_address:
+                # As in Vault, the address becomes a DNS SAN, so that clients no longer trust the common name.
                 if address.version == 6:
                     raise PermissionDenied(
                         "the policy's allowed_parameters does not list ip_sans, so an IPv6 address in the common name "
@@ -89,6 +89,14 @@ class Names:
             name, hosts, emails, addresses, self.uris, self.others, self.serial_number, self.user_ids, self.source,
             self.warnings,
         )  # fmt: skip
+
+    @property
+    def trusted_common_address(self) -> Address | None:
+        """The IP address in the common name, if there is no DNS SAN. Clients such as curl then accept the certificate
+        for that address. Invalid host names do not count, because a role may drop them.
+        """
+        address = ip_address(self.common_name)
+        return None if address is None or any(map(_HOST.fullmatch, self.hosts)) else address
 
     def without_addresses(self, omitted: tuple[Address, ...]) -> Names:
         if not omitted:

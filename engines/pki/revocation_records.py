@@ -8,7 +8,7 @@ from typing import Any
 import orjson
 
 from ...framework.records import record_class
-from ...framework.stored_record import from_stored, later_field, to_stored
+from ...framework.stored_record import from_stored, later_field, stored_fields, to_stored
 from .store import REVOKED_BY
 
 COPY = b"copy"
@@ -25,13 +25,15 @@ class Revocation:
     """The revocation of one certificate. ``time`` is in seconds since the epoch, and ``reason`` is a reason code.
 
     ``authority`` is the folder of its index entry. ``certificate`` is the revoked certificate as DER in base64 if
-    another one is stored under its serial number, and empty otherwise.
+    another one is stored under its serial number, and empty otherwise. ``is_expiry`` means that nobody has asked for
+    the revocation: the certificate had a lease, whose token expired.
     """
 
     time: float
     authority: str
     reason: int = 0
     certificate: str = later_field("")
+    is_expiry: bool = later_field(False, ignorable=True)
 
     @classmethod
     def decode_record(cls, raw: bytes | None) -> list[Revocation]:
@@ -45,8 +47,11 @@ class Revocation:
     @staticmethod
     def encode_record(revocations: Sequence[Revocation]) -> bytes:
         first = revocations[0]
-        shared = [{_SHARED: revocations}] if len(revocations) > 1 or first.certificate else []
-        return to_stored([first.time, first.authority, first.reason, *shared])
+        later = stored_fields(first)
+        required = [later.pop(name) for name in ("time", "authority", "reason")]
+        if len(revocations) > 1 or first.certificate:
+            later = {_SHARED: revocations}
+        return to_stored([*required, later] if later else required)
 
     def index_key(self, serial: str, authority: str = "") -> str:
         """Return the key that lists ``serial`` in the CRL of ``authority``, by default the revocation's own."""

@@ -17,6 +17,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 from cryptography import x509
@@ -58,11 +59,13 @@ class RevocationStore(Store):
             if any(other.authority != issuer.authority for other in authorities.issuers_of_ca(issuer)):
                 mark_changed(storage, issuer.authority, "upgrade")
 
-    async def revoke_certificate(self, storage: View, certificate: x509.Certificate, reason: int = 0) -> float:
+    async def revoke_certificate(
+        self, storage: View, certificate: x509.Certificate, reason: int = 0, *, is_expiry: bool = False
+    ) -> float:
         """Revoke a certificate, and return the time of its first revocation in seconds since the epoch.
 
         ``reason`` is a code from ``crl_builder.REASONS``. If it is the certificate of one of the mount's issuers, that
-        issuer can no longer issue certificates.
+        issuer can no longer issue certificates. For ``is_expiry``, see ``Revocation``.
         """
         authorities = before = await self.authorities(storage)
         for issuer in before.issuers.values():
@@ -70,7 +73,19 @@ class RevocationStore(Store):
                 authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
         if authorities is not before:
             self.save_authorities(storage, authorities)
-        return await self._record(storage, authorities, certificate, self.clock.time(), reason)
+        return await self._record(storage, authorities, certificate, self.clock.time(), reason, is_expiry)
+
+    async def has_revoked_certificate(self, storage: ReadView, der: bytes) -> bool:
+        """Return whether a certificate was revoked on request, so that it must not be used to log in."""
+        if (certificate := parse_certificate(der)) is None:
+            return False
+        if certificate.issuer == certificate.subject:  # A revoked root is in no CRL, so it has no record.
+            # Damage in an unrelated mount must not prevent every login.
+            issuers = (await self.authorities(IntactView(storage))).issuers.values()
+            if any(issuer.revoked and _is_same(issuer.certificate, certificate) for issuer in issuers):
+                return True
+        revocation = await self.revocation_of(storage, certificate)
+        return revocation is not None and not revocation.is_expiry
 
     async def revocation_by(
         self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str
@@ -130,8 +145,9 @@ class RevocationStore(Store):
                 await self.transact(partial(copy, names[start : start + _BATCH_SIZE]))
 
     async def _record(
-        self, storage: View, authorities: Authorities, certificate: x509.Certificate, time: float, reason: int
-    ) -> float:
+        self, storage: View, authorities: Authorities, certificate: x509.Certificate, time: float, reason: int,
+        is_expiry: bool = False,
+    ) -> float:  # fmt: skip
         """Store a revocation unless it exists, list it in each CRL of its CA, and return its time."""
         serial, der = _serial(certificate), certificate.public_bytes(Encoding.DER)
         revocations, folders = await read_revocations(storage, serial), index_folders(authorities, certificate)
@@ -150,13 +166,16 @@ class RevocationStore(Store):
                 time, reason = previous.time, previous.reason
             # An existing revocation may refer to the stored certificate only because an earlier release assumed so.
             own_certificate = "" if is_stored and not revocations else base64.b64encode(der).decode()
-            revocation = Revocation(time, folders[0], reason, own_certificate)
+            revocation = Revocation(time, folders[0], reason, own_certificate, is_expiry)
             revocations.append(revocation)
             storage.put(REVOKED + serial, Revocation.encode_record(revocations))
             storage.put(revocation.index_key(serial), revocation.index_value)
             mark_changed(storage, revocation.authority, serial)
             if is_authority(certificate):
                 storage.put(revocation.index_key(serial, _CA_CERTIFICATES), COPY)
+        elif revocation.is_expiry and not is_expiry:
+            revocations[revocations.index(revocation)] = replace(revocation, is_expiry=False)
+            storage.put(REVOKED + serial, Revocation.encode_record(revocations))
         for folder in folders:
             if await storage.get(key := revocation.index_key(serial, folder)) is None:
                 storage.put(key, revocation.index_value if folder == revocation.authority else COPY)

@@ -51,7 +51,10 @@ class RoleFields(Params):
             SECONDS,
         ),
     ] = 0
-    allow_localhost: Annotated[bool, Field("Allow the names localhost and localdomain.")] = True
+    allow_localhost: Annotated[bool, Field(
+        "Allow the names localhost and localdomain. On the mount that issues the server's own certificate, the default "
+        "is false.",
+    )] = True  # fmt: skip
     allowed_domains: Annotated[
         list[str], Field("Domains to which allow_bare_domains, allow_subdomains and allow_glob_domains refer.")
     ] = field(default_factory=list)
@@ -74,7 +77,10 @@ class RoleFields(Params):
     enforce_hostnames: Annotated[
         bool, Field("If true, reject names that are neither host names nor email addresses.", to_allow_all=False)
     ] = True
-    allow_ip_sans: Annotated[bool, Field("Allow IP addresses as subject alternative names.")] = True
+    allow_ip_sans: Annotated[bool, Field(
+        "Allow IP addresses as subject alternative names. On the mount that issues the server's own certificate, the "
+        "default is false, unless allowed_ip_sans_cidr is set.",
+    )] = True  # fmt: skip
     allowed_ip_sans_cidr: Annotated[
         list[str], Field("CIDR blocks of the allowed IP addresses. If empty, all are allowed.", LIMITS)
     ] = field(default_factory=list)
@@ -160,10 +166,10 @@ class RoleFields(Params):
         int, Field("Start the validity period this long before now, for clients with slow clocks.", SECONDS)
     ] = 30
     not_before: Annotated[str, Field("Start of the validity period, such as 2030-12-31T00:00:00Z.")] = ""
-    not_before_bound: Annotated[
-        str,
-        Field("Whether requests may set not_before: permit, forbid, or duration (at most not_before_duration ago)."),
-    ] = "permit"
+    not_before_bound: Annotated[str, Field(
+        "Whether requests may set not_before: forbid, duration (at most not_before_duration ago), or permit, which "
+        "limits backdating to one hour or to not_before_duration, whichever is longer.",
+    )] = "permit"  # fmt: skip
     not_after: Annotated[str, Field("End of the validity period, such as 2030-12-31T00:00:00Z.")] = ""
     not_after_bound: Annotated[str, Field(
         "Whether requests may set not_after: permit, forbid, ttl-limited (up to ttl), or the latest time allowed.",

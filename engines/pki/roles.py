@@ -44,7 +44,12 @@ class RoleRoutes(Store):
     @update("roles/{name}")
     async def write_role(self, req: Request, p: Role) -> Response:
         """Create or replace a role. Omitted fields are set to their defaults."""
-        return await self._validate_and_save_role(req, p.name, {name: getattr(p, name) for name in FIELDS})
+        fields = {name: getattr(p, name) for name in FIELDS}
+        if self.system.signs_listener():
+            # Clients trust this CA for the server's address, so Vault's defaults would let any role impersonate it.
+            defaults = {"allow_localhost": False, "allow_ip_sans": bool(p.allowed_ip_sans_cidr)}
+            fields |= {name: value for name, value in defaults.items() if name not in p.given}
+        return await self._validate_and_save_role(req, p.name, fields)
 
     @patch("roles/{name}")
     async def patch_role(self, req: Request, p: Role) -> Response:

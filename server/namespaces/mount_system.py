@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from ...framework import Context, Engine, Intent, Lease, Request, Response, View
+from ...framework.engine import CertificateAuthority
 from ...framework.errors import InvalidRequest, NotFound
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
@@ -120,6 +121,19 @@ class MountSystem:
     def public_url(self) -> str:
         base = self._tenant.current.public_address.url
         return base and f"{base}/v1/{quote(self._tenant.namespace.path + self.point)}".rstrip("/")
+
+    def signs_listener(self) -> bool:
+        paths = {listener.tls_acme_ca_directory.strip("/") for listener in self._tenant.current.config.listeners}
+        return not self._tenant.namespace.path and self.point.rstrip("/") in paths
+
+    async def is_certificate_revoked(self, der: bytes) -> bool:
+        for mount in [mount for mount in self._tenant.router if mount.entry.type == "pki"]:
+            storage = PrefixView(self._tenant.store, mount.prefix)
+            if isinstance(mount.engine, CertificateAuthority) and await mount.engine.has_revoked_certificate(
+                storage, der
+            ):
+                return True
+        return False
 
     def is_local(self) -> bool:
         mount = self._tenant.router.get(self.point)

@@ -10,6 +10,7 @@ from typing import Annotated, Any
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework.leniency import vault_would_reject
+from ...framework.misspellings import reject_misspelled_restrictions
 from ...framework.params import specs_of
 from ...framework.storage import ReadView
 from ...framework.vault_types import check_values, duration_problem, integer_problem
@@ -157,6 +158,7 @@ class MountRoutes(RouteGroup):
         )
         if p.config:
             settings, _ = ConfigFields.load(p.config, {})
+            reject_misspelled_restrictions(settings, p.config)
             check_values(ConfigFields, p.config)
             is_converted = not isinstance(p.config.get("force_no_cache"), bool | None)
             vault_would_reject("force_no_cache must be a JSON boolean", when=is_converted)

@@ -19,7 +19,7 @@ def download_content(page: Browser, label: str) -> bytes:
     return unquote(page.run(f"return {link}.href", label).partition(",")[2]).encode()
 
 
-def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_server):
+def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_server, client):
     with page.as_phone():
         page.run("location.hash = '#/certificates'")
         page.fill("Network domain", "home.lan")
@@ -28,7 +28,10 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
         page.wait_for_text("Create a role")
         accessible()
         page.fill("Lifetime", "90d")
-        page.press("Enter")
+        page.run("document.querySelector('form details').open = true")
+        assert not page.run("return document.querySelector('form details input[type=checkbox]').checked")
+        page.toggle("Allow IP addresses")
+        page.click("Create role")
         page.fill("IP addresses", "192.168.0.5")
         page.fill("Host name", "nas.home.lan")
         accessible()
@@ -42,6 +45,9 @@ def test_certificate_is_issued_in_three_steps_on_a_phone(page, accessible, page_
     ca = x509.load_pem_x509_certificate(page.run("return await (await fetch('/v1/pki/ca/pem')).text()").encode())
     certificate.verify_directly_issued_by(ca)
     assert certificate.public_key() == key.public_key()
+    usages = certificate.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    assert list(usages) == [x509.ExtendedKeyUsageOID.SERVER_AUTH]
+    assert not client.read("pki/roles/servers")["data"]["allow_localhost"]
     names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     assert names.get_values_for_type(x509.DNSName) == ["nas.home.lan"]
     assert [str(address) for address in names.get_values_for_type(x509.IPAddress)] == ["192.168.0.5"]

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 from caveau.auth.okta import login as okta_login
 from caveau.framework.clients.http_client import HttpClient
+from caveau.framework.errors import InvalidRequest
 from caveau.server.mounts import plugins
 from caveau.tests.auth.directory import active_directory
 from caveau.tests.auth.test_aws import amazon  # noqa: F401
@@ -20,7 +21,7 @@ from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_json
 
 from . import certificates, clouds, passwords, roles, tokens, web_tokens
-from .model import Subject, Trial, outcome
+from .model import ABSENT, Subject, Trial, outcome
 
 pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
@@ -77,6 +78,28 @@ async def test_every_field_is_covered_or_harmless(server, mount):
     subject = SUBJECTS[mount]
     async with Trial(server, subject, None) as trial:
         assert sorted(trial.fields()) == sorted([*subject.restrictions, *" ".join(subject.harmless.values()).split()])
+
+
+@pytest.mark.parametrize("mount", SUBJECTS)
+async def test_a_misspelled_restriction_is_rejected(server, mount):
+    subject, accepted = SUBJECTS[mount], set()
+    # A field that the modes set, or that needs a lax value, denies the request if it is ignored.
+    granting = {name for mode in subject.modes.values() for settings in mode.objects.values() for name in settings}
+    async with Trial(server, subject, None) as trial:
+        routes = [route for route in trial.engine.routes if route.op == "update" and route.auth]
+        for name, restriction in subject.restrictions.items():
+            if restriction.lax is not ABSENT or name in granting:
+                continue
+            value = "x" if callable(restriction.strict) else restriction.strict
+            route = next(route for route in routes if name in route.params.specs)
+            captures = {spec.name: "r" for spec in route.params.specs.values() if spec.required}
+            try:
+                trial.engine.load(route, captures, {f"{name}x": value})
+                accepted.add(name)
+            except InvalidRequest as error:
+                if "did you mean" not in str(error):
+                    raise
+    assert not accepted
 
 
 @pytest.mark.parametrize(("mount", "name"), CASES)

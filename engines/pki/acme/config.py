@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
 from ....framework.errors import InvalidRequest
 from ....framework.formats.cidr import check_cidrs
+from ....framework.leniency import vault_would_reject
 from ....framework.messages import Advice, Request, Response, Trial
 from ....framework.params import Field, NoParams, Params
 from ....framework.records import record_class
@@ -42,7 +44,8 @@ class AcmeSettings(Settings):
         bool, Field("Issue certificates with the extended key usages of their role, instead of only ServerAuth.")
     ] = False
     default_directory_policy: Annotated[str, Field(
-        "Policy for directories without a role: sign-verbatim (allow any name), role:NAME (use that role), or forbid.",
+        "Policy for directories without a role: sign-verbatim (allow any name), role:NAME (use that role), or forbid. "
+        "Unless you set it, it follows allowed_roles: sign-verbatim for *, the role if there is one, and else forbid.",
     )] = _VERBATIM  # fmt: skip
     dns_resolver: Annotated[
         str,
@@ -73,11 +76,24 @@ class AcmeSettings(Settings):
     max_ttl: Annotated[
         int, Field("Maximum lifetime of certificates. 0 means that only the role and the mount limit it.", SECONDS)
     ] = 90 * 86400
+    # Whether a request has chosen sign-verbatim, which is also what is stored if no policy was chosen.
+    is_verbatim_explicit: bool = later_field(False, ignorable=True)
+
+    @property
+    def directory_policy(self) -> str:
+        """The policy in effect. Unless one was chosen, the default directory allows no more than ``allowed_roles``."""
+        roles = set(self.allowed_roles)
+        if self.default_directory_policy != _VERBATIM or self.is_verbatim_explicit or ANY in roles:
+            return self.default_directory_policy
+        return _ROLE + roles.pop() if len(roles) == 1 else _FORBID
+
+    def wire(self) -> dict[str, Any]:
+        return Settings.wire(self) | {"default_directory_policy": self.directory_policy}
 
     @property
     def default_role(self) -> str | None:
         """The role for directories without one: empty if they sign any name, None if they are forbidden."""
-        policy = self.default_directory_policy
+        policy = self.directory_policy
         if policy == _VERBATIM:
             return ""
         return policy.removeprefix(_ROLE) or None if policy.startswith(_ROLE) else None
@@ -102,6 +118,12 @@ class ConfigRoutes(IssuanceBase):
     async def write_acme(self, req: Request, p: SettingsParams) -> Response:
         """Update the ACME settings. Omitted settings keep their values."""
         settings = (await self.acme_settings(req.storage)).changed(p)
+        if "default_directory_policy" in p.given:
+            policy = settings.default_directory_policy
+            vault_would_reject("default_directory_policy must not be empty", when=not policy)
+            settings = replace(
+                settings, default_directory_policy=policy or _VERBATIM, is_verbatim_explicit=policy == _VERBATIM
+            )
         if settings.enabled or set(p.given) != {
             "enabled"
         }:  # ACME can be disabled even if a role or issuer was deleted.

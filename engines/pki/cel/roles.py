@@ -154,7 +154,7 @@ class CelRoutes(CelEngine, IssuanceBase):
         requested: Any = RequestedValidity(
             not_before=cert_template.get("NotBefore", ""), not_after=cert_template.get("NotAfter", "")
         )
-        validity = compute_validity(requested, RoleFields(), self.mount_ttls(), self.clock.time())
+        validity = compute_validity(requested, RoleFields(), self.mount_ttls(), self.clock.time(), may_backdate=True)
         subject, names = template.subject_and_names(cert_template)
         extensions = template.override_extensions(
             [*names, *template.extensions(cert_template)], template.extra_extensions(cert_template)

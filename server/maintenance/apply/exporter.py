@@ -33,6 +33,8 @@ _REQUIRED_DEPRECATED_FIELDS: Final = ("deny_null_bind", "disable_iss_validation"
 """Deprecated fields without a replacement. Without them, another server would accept different logins."""
 _UNDOCUMENTED_DEFAULT_FIELDS: Final = ("allowed_client_ids", "inheritable", "rate_limit_exempt_paths")
 """Fields that have a non-empty default on a new server, although the OpenAPI document lists none."""
+_VARIABLE_DEFAULT_FIELDS: Final = ("allow_ip_sans", "allow_localhost")
+"""Fields whose default depends on the mount, and so can differ on another server."""
 _SECRET_FIELDS: Final = ("headers", "tls_certificate_key")
 """Fields in which the server returns secrets: tokens of audit devices, and private keys for databases."""
 _EXPLICIT_FIELDS: Final[Data] = {"token_policies": []}
@@ -257,10 +259,13 @@ def _non_default_fields(schemas: Mapping[str, Mapping[str, Any]], actual: Mappin
     """Return the writable fields of ``actual`` that differ from their defaults, without most deprecated ones."""
     defaults = {name: schema.get("default") for name, schema in schemas.items()
                if name in _REQUIRED_DEPRECATED_FIELDS or not schema.get("deprecated")}  # fmt: skip
+    always = {*_UNDOCUMENTED_DEFAULT_FIELDS, *_VARIABLE_DEFAULT_FIELDS}
+    if "*" not in (actual.get("allowed_roles") or "*"):  # ACME then has another default.
+        always.add("default_directory_policy")
     return {
         name: actual[name]
         for name, default in defaults.items()
-        if name in actual and (name in _UNDOCUMENTED_DEFAULT_FIELDS or not is_equivalent(default, actual[name]))
+        if name in actual and (name in always or not is_equivalent(default, actual[name]))
     }
 
 

@@ -20,6 +20,9 @@ class System:
     def default_ttl(self):
         return 32 * 86400
 
+    def signs_listener(self):
+        return False
+
     def public_url(self):
         return ""
 

@@ -6,7 +6,7 @@ import pytest
 from caveau.framework.clock import rfc3339
 from caveau.framework.errors import InvalidRequest
 
-from .conftest import YEAR
+from .conftest import YEAR, certificate
 from .test_issue_routes import csr
 
 pytestmark = pytest.mark.heavy
@@ -87,3 +87,17 @@ async def test_already_expired_certificate_is_rejected(ca):
     for path in ("issue/any", "root/generate/internal"):
         with pytest.raises(InvalidRequest, match="would already be expired"):
             await ca.post(path, common_name="a", not_before="2020-01-01T00:00:00Z", not_after="2021-01-01T00:00:00Z")
+
+
+async def test_a_request_can_backdate_a_certificate_only_slightly(ca):
+    now = int(ca.clock.time())
+    assert (await ca.issue(not_before=rfc3339(now - 300)))["not_before"] == now - 300
+    request = {"common_name": "a.example.com", "ttl": "1h", "not_before": "2001-01-01T00:00:00Z"}
+    response = await ca("update", "issue/any", request)
+    assert certificate(response.data).not_valid_before_utc.timestamp() == now - 3600
+    assert "not_before_duration" in str(response.warnings)
+    await ca("patch", "roles/any", {"not_before_duration": "48h"})
+    assert (await ca.issue(**request))["not_before"] == now - 48 * 3600
+    await ca("patch", "roles/any", {"not_before": "2002-01-01T00:00:00Z"})
+    assert certificate(await ca.issue(**request)).not_valid_before_utc.year == 2002
+    assert certificate(await ca.root(not_before=request["not_before"])).not_valid_before_utc.year == 2001

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ssl
 from unittest.mock import patch
 
 import pytest
@@ -78,3 +79,14 @@ async def test_an_unconfirmed_revocation_is_listed_without_its_secrets(server, s
     await system.report_unconfirmed("kv-v1/creds/a", {"username": "ann", "token": "secret"}, "it has moved")
     listed = (await server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
     assert listed == [{"lease_id": "kv-v1/creds/a", "name": "ann", "reason": "it has moved"}]
+
+
+async def test_an_engine_learns_what_any_pki_mount_has_revoked(server, system):
+    for mount in ("empty", "ca"):
+        await server.call("update", f"sys/mounts/{mount}", {"type": "pki"})
+    root = await server.call("update", "ca/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
+    der = ssl.PEM_cert_to_DER_cert(root.data["certificate"])
+    assert not await system.is_certificate_revoked(der)
+    await server.call("update", "ca/issuer/default/revoke")
+    assert await system.is_certificate_revoked(der)
+    assert not system.signs_listener()

@@ -58,7 +58,7 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
     await saveConfig({
       enabled: true,
       allowed_roles: [role],
-      default_directory_policy: ROLE_POLICY_PREFIX + role,
+      default_directory_policy: "", // removes an earlier choice, so that the directory uses the allowed role
       allowed_addresses: addresses,
     });
   };

@@ -114,11 +114,20 @@ export interface RoleSettings {
   ttl: string;
 }
 
+// Hosts that trust the CA would accept a certificate for localhost from any process, and a proxy would accept a
+// server's certificate from a client.
+const NEW_ROLE_SETTINGS = {
+  allow_bare_domains: true,
+  allow_subdomains: true,
+  allow_localhost: false,
+  client_flag: false,
+};
+
 // A request cannot choose its OU, so a proxy can use it to tell devices from the servers of the same CA.
 const DEVICE_ROLE_SETTINGS = {
   server_flag: false,
   ou: ["devices"],
-  allow_localhost: false,
+  client_flag: true,
   allow_wildcard_certificates: false,
 };
 
@@ -132,7 +141,7 @@ export async function writeRole(
   const path = `${encodePath(mount)}roles/${encodeURIComponent(name)}`;
   if (!existing) await requireAbsent(path, `The role ${name}`);
   await post(path, {
-    ...(existing ?? { allow_bare_domains: true, allow_subdomains: true, ttl }),
+    ...(existing ?? { ...NEW_ROLE_SETTINGS, ttl }),
     ...(keyType === existing?.key_type ? {} : { key_type: keyType, key_bits: 0 }),
     ...(isForDevices ? DEVICE_ROLE_SETTINGS : {}),
     allowed_domains: domains,

@@ -81,7 +81,7 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
         label="IP addresses"
         value={addresses}
         onValueChange={setAddresses}
-        hint="Optional. Needed only if you also connect to the server by IP address, such as 192.168.0.5."
+        hint="Optional. Needed only if you also connect to the server by IP address, such as 192.168.0.5. The role must allow IP addresses."
       />
       <Field
         label="Lifetime"

@@ -29,7 +29,7 @@ export function RoleForm({ mount, role, domain = "", isForDevices, onSaved }: Pr
   const [name, setName] = useState(role?.name ?? (isForDevices ? DEVICE_ROLE : "servers"));
   const [allowedDomains, setAllowedDomains] = useState(role?.allowed_domains.join(", ") ?? domain);
   const [ttl, setTtl] = useState(role ? formatTtl(role.max_ttl) : "365d");
-  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? !isForDevices);
+  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? false);
   const [keyType, setKeyType] = useState(role?.key_type ?? "ec");
   const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
   const save = async (): Promise<void> => {

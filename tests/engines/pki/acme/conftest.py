@@ -25,6 +25,9 @@ class System:
         self.store, self.clock = store, clock
         self.scheduled, self.clients = [], []
 
+    def signs_listener(self):
+        return False
+
     def public_url(self):
         return ""
 

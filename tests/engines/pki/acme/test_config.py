@@ -4,6 +4,9 @@ import orjson
 import pytest
 from caveau.framework.errors import InvalidRequest
 
+from .client import Client
+from .conftest import BASE
+
 DEFAULTS = {
     "enabled": False, "allowed_issuers": ["*"], "allowed_roles": ["*"], "allow_role_ext_key_usage": False,
     "default_directory_policy": "sign-verbatim", "dns_resolver": "", "eab_policy": "not-required",
@@ -78,3 +81,24 @@ async def test_it_can_be_turned_off_when_a_role_and_an_issuer_are_gone(acme):
     assert not (await acme("update", "config/acme", enabled=False)).data["enabled"]
     with pytest.raises(InvalidRequest, match="role web does not exist"):
         await acme("update", "config/acme", enabled=True)
+
+
+async def test_the_default_directory_follows_the_allowed_roles(acme):
+    async def orderable(**settings):
+        policy = (await acme("update", "config/acme", settings)).data["default_directory_policy"]
+        if (await acme.transport("GET", f"{BASE}/acme/directory", b"")).status != 200:
+            return policy, None
+        client = await Client(acme.transport, f"{BASE}/acme/directory").start()
+        await client.register()
+        return policy, [name for name in ("a.example", "b.example") if (await client.order(name)).status == 201]
+
+    for name in "ab":
+        await acme("update", f"roles/{name}", allowed_domains=f"{name}.example", allow_bare_domains=True)
+    everything = "sign-verbatim", ["a.example", "b.example"]
+    assert await orderable(allowed_roles="a") == ("role:a", ["a.example"])
+    assert await orderable(allowed_roles="b") == ("role:b", ["b.example"])
+    assert await orderable(allowed_roles="a,b") == ("forbid", None)
+    assert await orderable(allowed_roles="*") == everything
+    assert await orderable(allowed_roles="a", default_directory_policy="sign-verbatim") == everything
+    assert await orderable(allowed_roles="b") == everything
+    assert await orderable(default_directory_policy="") == ("role:b", ["b.example"])

@@ -1,0 +1,85 @@
+"""Rejects a request whose unknown field is a misspelled restriction. Other unknown fields only cause a warning."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping
+from itertools import islice
+from typing import Any
+
+from .errors import InvalidRequest
+from .params import Params, Spec
+from .wire import LIMITS
+
+_SIMILARITY_CUTOFF = 0.85
+_MAX_COMPARED_FIELDS, _MAX_NAME_LENGTH = 32, 64  # A comparison is slow, and a body can have many long names.
+_RESTRICTING_PATTERN = re.compile(r"(bound|disallowed|excluded|permitted)_.+|(.+_)?(ttl|num_uses|no_default_policy)")
+_RESTRICTING_NAMES = frozenset({
+    # auth methods and tokens
+    "allowed_entity_aliases", "allowed_policies", "allowed_policies_glob", "deny_identity_tokens",
+    "disallow_reauthentication", "allow_gce_inference", "max_age", "max_jwt_exp", "ocsp_enabled",
+    "ocsp_this_update_max_age", "renewable", "userfilter", "groupfilter", "starttls", "token_period",
+    "token_strictly_bind_ip", "ocsp_query_all_servers", "ocsp_servers_override", "iam_server_id_header_value",
+    "role_tag", "organization_id", "clock_skew_leeway", "expiration_leeway", "not_before_leeway", "audience",
+    "disable_iss_validation", "pem_keys",
+    # PKI and SSH
+    "allow_ip_sans", "allow_localhost", "allow_wildcard_certificates", "allowed_critical_options", "allowed_issuers",
+    "allowed_user_key_lengths", "client_flag", "default_critical_options", "default_directory_policy", "eab_policy",
+    "exclude_cidr_list", "max_path_length", "not_after", "not_after_bound", "not_before", "not_before_bound",
+    "not_before_duration", "server_flag", "cn_validations", "key_bits",
+    # other engines, and the server
+    "permissions_boundary_arn", "lease_max", "disable_upsert", "min_decryption_version", "min_encryption_version",
+    "cas_required", "disabled", "expiration",
+})  # fmt: skip
+_GRANTING_NAMES = frozenset({"bound_claims_type", "refresh_token_ttl"})  # although they match the pattern
+
+
+def _is_restriction(spec: Spec) -> bool:
+    """Return whether the field allows more by default than with another value.
+
+    A field that grants something, such as ``allowed_domains``, is none, because ignoring it only denies more.
+    """
+    if spec.key == "allowed_roles":  # A database connection allows none by default, and ACME all.
+        return bool(_default(spec))
+    if spec.key in _GRANTING_NAMES:
+        return False
+    return spec.wire is LIMITS or spec.key in _RESTRICTING_NAMES or bool(_RESTRICTING_PATTERN.fullmatch(spec.key))
+
+
+def reject_misspelled_restrictions(params: Params, body: Mapping[str, Any]) -> None:
+    """Raise InvalidRequest if an unknown field of ``body`` has a value for a restriction that ``params`` lacks."""
+    if params.open:
+        return
+    from difflib import get_close_matches  # Few requests need it.
+
+    specs = {_simplify(key): spec for spec in params.specs.values() for key in spec.keys}
+    if not any(map(_is_restriction, specs.values())):
+        return
+    known = {key for spec in params.specs.values() for key in spec.keys}
+    unknown = (key for key, raw in body.items() if key not in known and raw not in (None, "", [], {}))
+    for key in islice(unknown, _MAX_COMPARED_FIELDS):
+        # Only the closest name counts: allow_uri_sans means allowed_uri_sans, although it resembles allow_ip_sans too.
+        for match in get_close_matches(_simplify(key[:_MAX_NAME_LENGTH]), specs, 1, _SIMILARITY_CUTOFF):
+            spec = specs[match]
+            if _is_restriction(spec) and spec.name not in params.given and not _is_default(spec, body[key]):
+                raise InvalidRequest(
+                    f'unknown field "{key[:_MAX_NAME_LENGTH]}": did you mean "{spec.key}"? Correct or remove it, '
+                    "because ignoring a restriction would allow more than you intend"
+                )
+
+
+def _simplify(name: str) -> str:
+    """Remove the differences between snake_case, kebab-case and camelCase."""
+    return re.sub(r"[\W_]", "", name).lower()
+
+
+def _default(spec: Spec) -> Any:
+    return spec.factory() if spec.factory else spec.default
+
+
+def _is_default(spec: Spec, raw: Any) -> bool:
+    try:
+        value, default = spec.parse(spec.key, raw), _default(spec)
+    except InvalidRequest:
+        return False
+    return value == default or not (value or default)

@@ -1,0 +1,76 @@
+"""A client gets a certificate for an IP address or localhost only if its role and its policy allow that."""
+
+import json
+
+import pytest
+from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.server.config import ListenerConfig
+from caveau.tests.server.harness import Server
+from cryptography import x509
+
+from .conftest import certificate
+
+ADDRESS = "192.0.2.1"
+APPS = {"allowed_domains": "apps.lan", "allow_subdomains": True, "key_type": "ec", "ttl": "1h"}
+ANY_NAME = {"allow_any_name": True, "key_type": "ec", "ttl": "1h"}
+BY_ADDRESS = {"common_name": "a.apps.lan", "ip_sans": ADDRESS}
+
+
+@pytest.fixture
+async def server():
+    listener = ListenerConfig(tls_acme_domains=("caveau.lan",), tls_acme_ca_directory="/pki/")
+    server = await Server(listeners=(listener,)).start()
+    for mount in ("pki", "other"):
+        await server.call("update", f"sys/mounts/{mount}", {"type": "pki"})
+        await server.call("update", f"{mount}/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
+    yield server
+    await server.core.stop()
+
+
+async def issue(server, role, request, mount="other", token=None):
+    await server.call("update", f"{mount}/roles/web", role)
+    extensions = certificate((await server.call("update", f"{mount}/issue/web", request, token)).data).extensions
+    return [str(name.value) for e in extensions if isinstance(e.value, x509.SubjectAlternativeName) for name in e.value]
+
+
+@pytest.mark.parametrize(
+    ("request_", "setting"),
+    [
+        (BY_ADDRESS, {"allow_ip_sans": True}),
+        (BY_ADDRESS, {"allowed_ip_sans_cidr": ADDRESS}),
+        ({"common_name": "localhost"}, {"allow_localhost": True}),
+    ],
+)
+async def test_the_mount_that_signs_the_listener_needs_an_explicit_setting(server, request_, setting):
+    with pytest.raises(InvalidRequest, match="not allowed"):
+        await issue(server, APPS, request_, "pki")
+    assert await issue(server, APPS | setting, request_, "pki") == await issue(server, APPS, request_, "other")
+    await server.call("patch", "pki/roles/web", {"ttl": "2h"})
+    await server.call("update", "pki/issue/web", request_)
+
+
+async def test_an_excluded_common_name_does_not_evade_the_policy(server):
+    async def token(allowed):
+        rule = {"capabilities": ["update"], "allowed_parameters": allowed}
+        await server.policy("web", json.dumps({"path": {"other/*": rule}}))
+        return await server.token(["web"])
+
+    request = {"common_name": ADDRESS, "exclude_cn_from_sans": True}
+    limited = await token({"*": [], "ip_sans": ["192.0.2.5"]})
+    with pytest.raises(PermissionDenied):
+        await issue(server, ANY_NAME, request, token=limited)
+    assert await issue(server, ANY_NAME, request | {"common_name": "192.0.2.5"}, token=limited) == []
+    assert await issue(server, ANY_NAME, request | {"alt_names": "web"}, token=limited) == ["web"]
+    assert await issue(server, ANY_NAME | {"server_flag": False}, request, token=limited) == []
+
+    # With a DNS SAN, clients ignore the common name.
+    silent = await token({"common_name": [], "exclude_cn_from_sans": []})
+    assert await issue(server, ANY_NAME, request, token=silent) == [ADDRESS]
+
+
+@pytest.mark.parametrize("limit", [{"allow_ip_sans": False}, {"allowed_ip_sans_cidr": "10.0.0.0/8"}])
+async def test_an_excluded_common_name_does_not_evade_the_role(server, limit):
+    request = {"common_name": ADDRESS, "exclude_cn_from_sans": True}
+    with pytest.raises(InvalidRequest, match="not allowed in this role"):
+        await issue(server, ANY_NAME | limit, request)
+    assert await issue(server, ANY_NAME | limit | {"server_flag": False}, request) == []
