@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
+from math import inf
 from typing import Annotated, Any
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
@@ -43,6 +45,8 @@ _STORED_NAME = name_wire(lambda name: name.rstrip("/").lower(), ignores_case=Tru
 """Normalizes names for reads and deletes. It keeps whitespace, because earlier releases could store a name that ends in
 a space."""
 _NEW_NAME = name_wire(lambda name: name.lstrip().rstrip("/ ").lower(), ignores_case=True)
+_EXPIRATION = replace(MOMENT, parse=lambda raw: inf if raw == "never" else MOMENT.parse(raw))
+"""An empty value does not mean "never", so that an unset variable in a script cannot make a policy permanent."""
 
 
 class PolicyName(Params):
@@ -85,7 +89,9 @@ class PolicyParams(PolicyText):
     cas_required: Annotated[bool, Field("Require cas for this write and all later ones.", vault_check=no_problem)] = (
         False
     )
-    expiration: Annotated[float | None, Field("Time when the policy expires and is deleted.", MOMENT)] = None
+    expiration: Annotated[
+        float | None, Field("Time when the policy expires and is deleted, or never.", _EXPIRATION)
+    ] = None
     ttl: Annotated[int, Field("Lifetime of the policy, instead of expiration.", SECONDS, vault_check=no_problem)] = 0
     allow_slashes_in_identity_templates: Annotated[bool, Field("Allow slashes in values of templated paths.")] = True
     allow_wildcards_in_identity_templates: Annotated[
@@ -143,13 +149,13 @@ class PolicyRoutes(RouteGroup):
     @update("policies/acl/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.set_policy")
     async def write_policy(self, req: CoreRequest, p: PolicyParams) -> Response | None:
-        """Create or replace an ACL policy."""
+        """Create an ACL policy, or replace its rules. Omitted settings keep their values."""
         return await self._store_policy(req, p, decode_text(p.policy), [])
 
     @update("policy/{name:some}", in_namespaces=True, restricts=True)
     @measured("policy.set_policy")
     async def write_old_policy(self, req: CoreRequest, p: OldPolicyParams) -> Response | None:
-        """Create or replace an ACL policy, in the older format."""
+        """Create an ACL policy or replace its rules, in the older format. Omitted settings keep their values."""
         warnings = ["'rules' is deprecated, please use 'policy' instead"] if p.rules and not p.policy else []
         return await self._store_policy(req, p, p.policy or p.rules, warnings)
 
@@ -177,8 +183,9 @@ class PolicyRoutes(RouteGroup):
             raise InvalidRequest(_MISSING_POLICY_MESSAGE)
         if len(p.name) > _MAX_NAME_LENGTH:
             raise InvalidRequest(f"a policy name must have at most {_MAX_NAME_LENGTH} characters")
+        stored = await self.policies.get(root_view(req), p.name)
         policy = await self.policies.put(
-            root_view(req), p.name, text, cas=p.cas, **_policy_settings(self.clock.time(), p)
+            root_view(req), p.name, text, cas=p.cas, **_policy_settings(self.clock.time(), p, stored)
         )
         check_policy(text)
         warnings = [
@@ -253,7 +260,7 @@ def _format_policy(name: str, stored: StoredPolicy) -> dict[str, Any]:
     return data
 
 
-def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None = None) -> dict[str, Any]:
+def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None) -> dict[str, Any]:
     """Return the policy settings that result from a request. Omitted settings keep their values from ``old``.
 
     Raises InvalidRequest if both ``expiration`` and ``ttl`` are given.
@@ -264,7 +271,7 @@ def _policy_settings(now: float, p: PolicyParams, old: StoredPolicy | None = Non
         settings |= {name: getattr(old.policy, name) for name in ("template_slashes", "template_wildcards")}
     settings |= {name: getattr(p, param) for param, name in _STORED_SETTING_NAMES.items() if param in p.given}
     if p.expiration is not None:
-        settings["expiration"] = p.expiration
+        settings["expiration"] = None if p.expiration == inf else p.expiration
     if "ttl" in p.given:
         if p.expiration is not None:
             raise InvalidRequest("cannot supply both 'expiration' and 'ttl' for policies")

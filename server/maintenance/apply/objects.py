@@ -485,7 +485,6 @@ _REPLACED_ON_WRITE: Final[dict[str, tuple[str, ...]]] = {
     "pki/roles/{}": ("backend",),
     "ssh/roles/{}": (),
     "system/config/cors": ("enabled",),
-    "system/policies/acl/{}": ("modified", "name", "version"),
     "system/quotas/config": (),
     "system/quotas/lease-count/{}": ("counter", "name", "type"),
     "system/quotas/rate-limit/{}": ("name", "type"),

@@ -162,7 +162,7 @@ async def test_writes_support_check_and_set(server):
             await write(server, "p")
     with pytest.raises(InvalidRequest, match="parameter required for this call"):
         await server.call("update", "sys/policy/p", {"policy": READ})
-    await _put(server, "p", cas=2)
+    await _put(server, "p", cas=2, cas_required=False)
     await _put(server, "p")
     stored = await _read_policy(server, "p")
     assert (stored["version"], stored["cas_required"]) == (4, False)
@@ -188,8 +188,26 @@ async def test_a_patch_keeps_omitted_fields(server):
         "version": 3, "cas_required": False, "expiration": "2025-06-15T17:07:40Z",
         "allow_slashes_in_identity_templates": False,
     }  # fmt: skip
-    await _put(server, "p")
+    await _patch(server, "p", expiration="never")
     assert "expiration" not in await _read_policy(server, "p")
+
+
+@pytest.mark.parametrize("path", ["sys/policies/acl/p", "sys/policy/p"])
+async def test_a_write_keeps_omitted_settings(server, path):
+    await _put(server, "p", ttl="1h", cas=-1, cas_required=True, allow_slashes_in_identity_templates=False)
+    stored = await _read_policy(server, "p")
+    await server.call("update", path, {"policy": f"{READ} # new", "cas": 1})
+    assert await _read_policy(server, "p") == stored | {"policy": f"{READ} # new", "version": 2}
+    server.clock.advance(3600)
+    with pytest.raises(NotFound):
+        await _read_policy(server, "p")
+
+
+async def test_a_new_policy_allows_slashes_even_if_a_deleted_one_of_its_name_did_not(server):
+    await _put(server, "p", allow_slashes_in_identity_templates=False)
+    await server.call("delete", "sys/policies/acl/p")
+    await _put(server, "p")
+    assert (await _read_policy(server, "p"))["allow_slashes_in_identity_templates"]
 
 
 @pytest.mark.parametrize(
@@ -223,10 +241,10 @@ async def test_a_policy_may_be_deleted_in_its_last_millisecond(server):
 
 
 async def test_writing_a_policy_again_replaces_its_expiry(server):
-    for expiry in ({}, {"ttl": "2h"}):
+    for expiry in ({"expiration": "never"}, {"ttl": "2h"}):
         await _put(server, "p", ttl="1h")
         await _put(server, "p", **expiry)
-        assert len([key for key in await server.keys_stored() if ".policy." in key]) == len(expiry)
+        assert len([key for key in await server.keys_stored() if ".policy." in key]) == ("ttl" in expiry)
         server.clock.advance(3600)
         await server.reap()
         assert (await _read_policy(server, "p"))["policy"] == READ

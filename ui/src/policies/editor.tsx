@@ -42,7 +42,7 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
   useUnsavedChangesWarning(draft !== (savedText || EXAMPLE_POLICY));
   const save = async (): Promise<void> => {
     try {
-      await post(path, { ...stored, policy: draft, cas: version }); // the server resets omitted settings
+      await post(path, { policy: draft, cas: version });
     } catch (error) {
       const current = await nullOnClientError(get<StoredPolicy>(path));
       if (!current || current.version === version) throw error;
