@@ -80,6 +80,12 @@ def _flag_or_file(text: str, flag: str) -> str:
 
 def join_token(run: Invocation) -> int:
     """Create and print a token with which a new node can join the Raft cluster. ``-ttl`` sets its lifetime."""
+    if run.flags.get_bool("revoke"):
+        with run.on_error("Error revoking the join tokens"):
+            run.client.delete(f"{_PATH}/join-token")
+        return run.print_success(
+            'Revoked all unused join tokens. To see whether one was used, run "caveau operator raft list-peers".'
+        )
     with run.on_error("Error creating a join token"):
         secret = run.echoing_client.write(
             f"{_PATH}/join-token",
@@ -306,9 +312,14 @@ RAFT = Group(
             join_token,
             "Creates a single-use join token, which lets a new node join the cluster without the "
             "unseal keys.\n\n"
-            "    $ caveau operator raft join-token -ttl=15m -field=join_token >token",
-            summary="Create a join token",
-            flags=(Flag("ttl", "duration", "TTL of the join token. The default is 1h."),),
+            "    $ caveau operator raft join-token -ttl=15m -field=join_token >token\n\n"
+            "If a join token has leaked, revoke all unused ones:\n\n"
+            "    $ caveau operator raft join-token -revoke",
+            summary="Create or revoke join tokens",
+            flags=(
+                Flag("ttl", "duration", "TTL of the join token. The default is 1h."),
+                Flag("revoke", "bool", "Revoke all unused join tokens instead of creating one."),
+            ),
             formats=True,
             field=True,
         ),

@@ -6,13 +6,14 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
-from ...framework import Field, NoParams, Params, Response, read, update
+from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS, format_duration
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
+from ..access.tokens.join_tokens import revoke_all_join_tokens
 from ..cluster.autopilot import AutopilotSettings, MemberHealth
 from ..cluster.proof import JoinRequest
 from ..cluster.settings import JoinTarget
@@ -121,6 +122,13 @@ class RaftRoutes(RouteGroup):
         issuers = {req.caller.entity_id, *(entity_id for entity_id, _ in req.caller.creators)} - {""}
         token = await create_join_token(root_view(req), self.raft.clock.time() + p.ttl, issuers)
         return {"join_token": token, "ttl": p.ttl}
+
+    @delete("storage/raft/join-token", sudo=True, revokes=True, not_in_vault=True)
+    async def revoke_join_tokens(self, req: CoreRequest, p: NoParams) -> None:
+        """Revoke all unused join tokens. Nodes that have already joined stay members."""
+        if self.cluster is None:
+            raise UnsupportedPath
+        await revoke_all_join_tokens(root_view(req))
 
     # Members
 

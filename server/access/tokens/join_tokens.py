@@ -31,6 +31,10 @@ async def revoke_join_tokens(view: View, entity_id: str) -> None:
         view.delete(ISSUER_PREFIX + entity_id)
 
 
+async def revoke_all_join_tokens(view: View) -> None:
+    _delete(view, await view.list(JOIN_TOKEN_PREFIX))
+
+
 async def _issued_by(view: View, entity_id: str) -> list[str]:
     try:
         names: list[str] = orjson.loads(await view.get(ISSUER_PREFIX + entity_id) or b"[]")

@@ -11,6 +11,7 @@ import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, UnsupportedPath
 from caveau.server.cluster.cluster import Cluster
+from caveau.server.cluster.proof import parse_token
 from caveau.server.cluster.store import ClusterStore
 from caveau.server.config import ListenerConfig
 from caveau.server.core import Core
@@ -99,6 +100,27 @@ async def test_changing_members_needs_permission_and_valid_parameters(raft):
             await raft.call("update", "sys/storage/raft/join-token", {"ttl": ttl})
 
 
+async def test_the_join_tokens_of_a_root_token_can_be_revoked(raft):
+    path = "sys/storage/raft/join-token"
+
+    async def answer(token):
+        """Present the token's name without a proof, so that no node joins."""
+        with pytest.raises(InvalidRequest) as rejection:
+            await raft.call("update", "sys/storage/raft/bootstrap/answer", {"token": parse_token(token)[0]}, "")
+        return str(rejection.value)
+
+    leaked = (await raft.call("update", path)).data["join_token"]
+    await raft.policy("members", 'path "sys/storage/raft/*" { capabilities = ["update", "delete"] }')
+    with pytest.raises(PermissionDenied):
+        await raft.call("delete", path, token=await raft.token(["members"]))
+    assert "invalid answer" in await answer(leaked)
+    other = await raft.token(["default"])
+    await raft.call("delete", path)
+    assert "join token is invalid" in await answer(leaked)
+    assert await raft.alive(other)
+    assert "invalid answer" in await answer((await raft.call("update", path)).data["join_token"])
+
+
 async def test_removing_a_node_needs_no_sudo_as_in_vault(raft):
     await raft.policy("members", 'path "sys/storage/raft/*" { capabilities = ["update"] }')
     token = await raft.token(["members"])
@@ -118,7 +140,7 @@ async def test_a_sealed_node_does_not_describe_its_cluster(raft):
 async def test_another_store_has_no_cluster(server):
     for op, path in (
         ("read", "configuration"), ("read", "commits"), ("read", "autopilot/state"), ("update", "join"),
-        ("update", "bootstrap/challenge"), ("update", "join-token"),
+        ("update", "bootstrap/challenge"), ("update", "join-token"), ("delete", "join-token"),
     ):  # fmt: skip
         with pytest.raises(UnsupportedPath):
             await server.call(op, f"sys/storage/raft/{path}")
