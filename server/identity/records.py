@@ -17,10 +17,12 @@ from ...framework.recent_cache import RecentCache
 from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ..access.policy.kv_grants import KvGrant
+from ..access.tokens.entry import AliasMetadata
 
 INTERNAL, EXTERNAL = "internal", "external"
 """Types of groups. The members of internal groups are set manually, and those of external groups by auth methods at
 login."""
+_MAX_CACHED_LOGINS = 256  # of one entity, with different metadata
 
 
 def new_id() -> str:
@@ -53,7 +55,11 @@ def display_policies(record: Entity | Group) -> tuple[str, ...]:
 
 @record_class(frozen=True, slots=True)
 class Alias:
-    """The name of an entity or group in an auth mount."""
+    """The name of an entity or group in an auth mount.
+
+    ``metadata`` is from the latest login. ``earlier_metadata`` is what a login has first replaced, for the tokens that
+    record none of their own (see ``Profile.at_login``).
+    """
 
     id: str
     name: str
@@ -63,6 +69,7 @@ class Alias:
     metadata: Mapping[str, str] = field(default_factory=dict)
     custom_metadata: Mapping[str, str] = field(default_factory=dict)
     merged_from: tuple[str, ...] = ()
+    earlier_metadata: Mapping[str, str] | None = later_field(None, ignorable=True)
 
 
 @record_class(frozen=True, slots=True)
@@ -176,6 +183,9 @@ class Profile:
     compiled: RecentCache[Any, Any] = field(
         default_factory=lambda: RecentCache(16), init=False, compare=False, repr=False
     )
+    _by_login: RecentCache[bytes, Profile] = field(
+        default_factory=lambda: RecentCache(_MAX_CACHED_LOGINS), init=False, compare=False, repr=False
+    )
 
     @classmethod
     def of(cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str]) -> Profile:
@@ -191,6 +201,29 @@ class Profile:
             tuple(sorted(names)),
             {alias.mount_accessor: alias for alias in entity.aliases},
         )
+
+    def at_login(self, recorded: AliasMetadata | None) -> Profile:
+        """Return the profile that fills in the templates for a token with this ``TokenEntry.alias_metadata``.
+
+        Several clients can share an alias, such as the hosts with one AppRole, and each login overwrites its metadata.
+
+        A token that has recorded nothing keeps the values that it had at the upgrade. No values at all would widen its
+        access, because a rule is ignored if its template has no value, even if it denies.
+        """
+        if recorded is None:
+            recorded = {key: alias.earlier_metadata or alias.metadata for key, alias in self.aliases.items()}
+        if all(alias.metadata == recorded.get(key, {}) for key, alias in self.aliases.items()):
+            return self
+        cache_key = orjson.dumps(recorded)
+        if (profile := self._by_login.get(cache_key)) is None:
+            aliases = {key: replace(alias, metadata=recorded.get(key, {})) for key, alias in self.aliases.items()}
+            profile = Profile(self.entity, self.direct, self.inherited, self.policies, aliases)
+            self._by_login.put(cache_key, profile)
+        return profile
+
+    @property
+    def alias_metadata(self) -> AliasMetadata:
+        return {accessor: alias.metadata for accessor, alias in self.aliases.items() if alias.metadata}
 
     @property
     def id(self) -> str:

@@ -20,7 +20,7 @@ from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, later_field
 from ...framework.toolkit.intact_reads import IntactView, get_intact, is_stored
-from ..access.tokens.entry import TokenEntry
+from ..access.tokens.entry import AliasMetadata, TokenEntry
 from ..mounts.layout import token_namespace_prefix
 
 MAX_GRANTS_PER_ENTITY: Final = 100
@@ -45,6 +45,7 @@ class RefreshGrant(StoredRecord):
     token_hash: str = ""
     previous_token_hash: str = ""
     account: tuple[str, ...] = later_field((), ignorable=True)  # see ``StoresAccounts``
+    alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
 
 
 class RefreshGrants:

@@ -232,7 +232,10 @@ class IdentityStore:
                 await self.groups.remove_member(txn, id_, entity.id)
             stored_alias = profile.aliases.get(mount.accessor)
             if stored_alias is not None and stored_alias.metadata != alias_meta:
-                stored_alias = replace(stored_alias, metadata=dict(alias_meta), last_update_time=now)
+                earlier = stored_alias.earlier_metadata or stored_alias.metadata or None
+                stored_alias = replace(
+                    stored_alias, metadata=dict(alias_meta), earlier_metadata=earlier, last_update_time=now
+                )
                 await self.entities.save(txn, entity.with_alias(stored_alias), entity)
             elif group_aliases is None and not stale_groups:
                 return profile

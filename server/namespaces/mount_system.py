@@ -27,6 +27,7 @@ from ..access.leases.abandoned import abandon_credential
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
 from ..access.policy.templating import render
 from ..access.requests.request import CoreRequest
+from ..access.tokens.entry import TokenEntry
 from ..mounts import plugins
 from ..mounts.mounts import Mount, MountEntry
 from . import scheduled_work
@@ -113,7 +114,8 @@ class MountSystem:
         """Render an identity template for the client's entity. Return None if it cannot be resolved."""
         entity = client.entity_id if client else ""
         profile = await self._tenant.identity.profile(self._tenant.store, entity) if entity else None
-        return render(template, profile, wildcards=wildcards)
+        recorded = client.alias_metadata if isinstance(client, TokenEntry) else None
+        return render(template, profile and profile.at_login(recorded), wildcards=wildcards)
 
     def cluster_id(self) -> str:
         return self._tenant.current.cluster["cluster_id"]

@@ -262,7 +262,7 @@ class Tenant:
             creator_tenant = await self.token_tenant(TokenEntry(namespace=namespace))
             await creator_tenant.identity.enabled_profile(self.store, id_)
         profile = await self.identity.enabled_profile(self.store, token.entity_id) if token.entity_id else None
-        return await self.policies.acl(self.store, token.policies, profile)
+        return await self.policies.acl(self.store, token.policies, profile and profile.at_login(token.alias_metadata))
 
     async def _committed_profile(self, namespace_id: str, entity_id: str) -> Profile | None:
         """Return an entity of any namespace. Raises PermissionDenied or NotFound if that no longer exists."""

@@ -18,7 +18,7 @@ def depends_on_login(rule_path: str, mount: MountInfo, profile: Profile | None) 
     alias, prefix = profile.aliases.get(mount.entry.accessor), f"aliases.{mount.entry.accessor}.metadata."
     if mount.entry.type != "approle" or alias is None:
         return False
-    # The alias has the metadata of the last login. Each secret ID has its own, except for the role's name.
+    # The alias has the metadata of the last login. Each token has that of its secret ID, plus the role's name.
     return prefix in (rule_path.replace(f"{prefix}role_name", "") if "role_name" in alias.metadata else rule_path)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
@@ -24,7 +24,7 @@ from ..policy.subject import Subject, Subjects
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import ACCOUNT, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
+from ..tokens.entry import ACCOUNT, ALIAS_METADATA, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser
 from .lockout import Lockout, LockoutSite, lockout_name
@@ -66,9 +66,10 @@ class Logins:
         default, maximum = self.routing.ttls(mount.point)
         granted = calculate_ttl(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                      explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
-        extensions: dict[str, Any] = (
-            {} if profile is None else {LOGIN: login_key(mount.entry.accessor, auth.alias_name)}
-        )
+        extensions: dict[str, Any] = {}
+        if profile is not None:
+            extensions[LOGIN] = login_key(mount.entry.accessor, auth.alias_name)
+            extensions[ALIAS_METADATA] = _alias_metadata(profile, mount.entry.accessor, auth)
         if kind == "batch":
             if isinstance(mount.engine, AssignsPolicies):
                 extensions[ACCOUNT] = mount.engine.login_account(auth.internal)
@@ -193,6 +194,16 @@ class Logins:
         else:  # nothing is stored for it, and the counter alone must not cause a commit
             req.after_commit.append(partial(_count, counter))
             req.logical_request.outcome.issues_batch_token = True
+
+
+def _alias_metadata(profile: Subject, accessor: str, auth: Auth) -> dict[str, Mapping[str, str] | None]:
+    """Return the extension ``ALIAS_METADATA`` for the token of a login at the mount with this accessor."""
+    # The alias may have the metadata of another login, which has happened while this one waited for MFA.
+    recorded: dict[str, Mapping[str, str] | None] = dict(profile.alias_metadata)
+    recorded.pop(accessor, None)
+    if auth.alias_meta:  # Most auth methods repeat the token's metadata, which would double the size of a batch token.
+        recorded[accessor] = None if auth.alias_meta == auth.meta else dict(auth.alias_meta)
+    return recorded
 
 
 def _full_name(name: str, result: Any) -> str:

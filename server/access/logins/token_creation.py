@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import partial
-from typing import Annotated, NamedTuple, TypeAlias
+from typing import Annotated, Any, NamedTuple, TypeAlias
 
 from ....framework import Field, Params, Response, update
 from ....framework.errors import InvalidRequest, PermissionDenied
@@ -17,13 +17,13 @@ from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..expiry.ttl import Lifetime, calculate_ttl
 from ..policy.policies import RESERVED_POLICIES, PolicyStore, normalize_policy_names
-from ..policy.subject import Subjects
+from ..policy.subject import Subject, Subjects
 from ..requests.handler_checks import uses_sudo
 from ..requests.privileged import root_view
 from ..requests.quota_enforcement import QuotaEnforcer
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import CREATOR, ORIGIN
+from ..tokens.entry import ALIAS_METADATA, CREATOR, ORIGIN
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry, TokenStore
 from .logins import Logins, build_auth_response, token_type
 from .token_roles import ROLES, Role, TokenRoles, matches
@@ -115,9 +115,17 @@ class TokenCreation(RouteGroup, TokenRoles):
         if orphan and not await self.tokens.trees.is_valid_at_commit(root_view(req), parent):
             raise PermissionDenied  # a child would be revoked with the caller, but an orphan would escape
         entity_id = "" if orphan else effective_parent.entity_id
+        alias_metadata = parent.alias_metadata
         if p.entity_alias:
-            entity_id = await _entity_of(req, self.entities, p.entity_alias, role)
-        creators = [] if orphan else _creators(parent, entity_id, namespace)
+            entity = await _entity_of(req, self.entities, p.entity_alias, role)
+            entity_id = entity.id
+            if entity_id != parent.entity_id:
+                alias_metadata = entity.alias_metadata
+        extensions: dict[str, Any] = {} if parent.is_root else {ORIGIN: parent.origin}
+        if entity_id and alias_metadata is not None:
+            extensions[ALIAS_METADATA] = alias_metadata
+        if not orphan and (creators := _creators(parent, entity_id, namespace)):
+            extensions[CREATOR] = creators
         if p.type not in ("", "service", "batch"):
             raise InvalidRequest("invalid 'token_type' value")
         kind = token_type(role.token_type if role else None, p.type)
@@ -152,7 +160,7 @@ class TokenCreation(RouteGroup, TokenRoles):
             bound_cidrs=cidrs,
             role=role.name if role else "",
             entity_id=entity_id,
-            extensions=({CREATOR: creators} if creators else {}) | ({} if parent.is_root else {ORIGIN: parent.origin}),
+            extensions=extensions,
         )
         if "root" not in policies:
             await self.quotas.enforce_lease_quota(req)
@@ -269,14 +277,14 @@ def _check_custom_id(text: str, sudo: Sudo, *, in_root_namespace: bool) -> None:
         raise InvalidRequest("token IDs can only be manually specified in the root namespace")
 
 
-async def _entity_of(req: CoreRequest, entities: Subjects, alias: str, role: Role | None) -> str:
-    """Return the ID of the entity with this alias on this mount, creating the entity if necessary."""
+async def _entity_of(req: CoreRequest, entities: Subjects, alias: str, role: Role | None) -> Subject:
+    """Return the entity with this alias on this mount, after creating it if necessary."""
     if role is None:
         raise InvalidRequest("'entity_alias' is only allowed in combination with token role")
     if not matches(alias.lower(), (), role.allowed_entity_aliases or ()):
         raise InvalidRequest("invalid 'entity_alias' value")
     try:
-        return (await entities.login(root_view(req), req.mount.entry, alias)).id
+        return await entities.login(root_view(req), req.mount.entry, alias)
     except PermissionDenied:
         raise PermissionDenied("entity from given entity alias is disabled") from None
 

@@ -31,6 +31,10 @@ class Subject(Named, Protocol):
         """The aliases by mount accessor."""
 
     @property
+    def alias_metadata(self) -> Mapping[str, Mapping[str, str]]:
+        """What a token records at its login. See ``TokenEntry.alias_metadata``."""
+
+    @property
     def disabled(self) -> bool: ...
     @property
     def groups(self) -> Sequence[Named]: ...

@@ -17,6 +17,8 @@ from ....framework.messages import NOTHING
 
 ACCOUNT = "account?"
 """Key in ``TokenEntry.extensions``: the user or role of a batch token's login, since it has no ``internal``."""
+ALIAS_METADATA = "aliases?"
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.alias_metadata``. None stands for the token's own ``meta``."""
 BROWSER = "browser?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.browser``."""
 CREATOR = "creator?"
@@ -39,6 +41,9 @@ _LETTERS = (string.ascii_letters + string.digits).encode()
 _BASE_62 = bytes(_LETTERS[byte % 62] for byte in range(256))
 _BIASED = bytes(range(248, 256))  # 256 values do not map evenly to 62 letters, so the last 8 are dropped
 _ID_LENGTH = 24
+
+AliasMetadata = Mapping[str, Mapping[str, str]]
+"""The metadata of an entity's aliases, by mount accessor. An alias without metadata is omitted."""
 
 
 class TokenEntry(NamedTuple):
@@ -76,6 +81,12 @@ class TokenEntry(NamedTuple):
     lease: str = ""  # lease ID of a migrated token; otherwise it is derived from other fields
     extensions: Mapping[str, Any] = NOTHING  # fields that were added later, by their names in the store
     key: str = ""  # hash of the token; empty for a batch token
+
+    @property
+    def alias_metadata(self) -> AliasMetadata | None:
+        """The metadata that the entity's aliases had at the token's login. None if an earlier release issued it."""
+        recorded = self.extensions.get(ALIAS_METADATA)
+        return recorded and {accessor: self.meta if meta is None else meta for accessor, meta in recorded.items()}
 
     @property
     def browser(self) -> str:

@@ -36,6 +36,7 @@ async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhoo
         creator=tuple(caller.extensions.get(CREATOR, ())),
         login=login,
         alias_id=alias_id,
+        alias_metadata=caller.alias_metadata,
     )
     # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,
     # or comes later and advances these generations.

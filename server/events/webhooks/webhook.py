@@ -13,13 +13,12 @@ from ....framework import Field
 from ....framework.errors import InvalidRequest
 from ....framework.event_types import event_types_warning
 from ....framework.formats.base64text import decode_unpadded
-from ....framework.messages import NOTHING
 from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
 from ....framework.wire import PASTED
-from ...access.tokens.entry import CREATOR, UNKNOWN_LOGIN, TokenEntry, login_key
+from ...access.tokens.entry import ALIAS_METADATA, CREATOR, UNKNOWN_LOGIN, AliasMetadata, TokenEntry, login_key
 from ..subscription import EventSelector
 
 _PREFIX: Final = "whsec_"
@@ -74,6 +73,7 @@ class Webhook(Settings):
     generations: tuple[str, ...] = later_field((), ignorable=True)
     alias_id: str = later_field("", ignorable=True)
     login_generation: str = later_field("", ignorable=True)
+    alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
 
     @property
     def entities(self) -> list[tuple[str, str]]:
@@ -125,7 +125,7 @@ class Webhook(Settings):
             path="sys/events/webhooks",
             namespace=self.home,
             entity_id=self.entity_id,
-            extensions={CREATOR: self.creator} if self.creator else NOTHING,
+            extensions={CREATOR: self.creator, ALIAS_METADATA: self.alias_metadata},
         )
 
     def headers(self, id_: str, time: int, body: bytes) -> dict[str, str]:

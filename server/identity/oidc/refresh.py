@@ -73,6 +73,7 @@ class RefreshTokens(OidcEngine):
             rotation_key=random_id(_RANDOM_LENGTH),
             token_hash=_hash(token.secret),
             account=account,
+            alias_metadata=identity.alias_metadata,
         )
         if not await self.has_login(req, grant, identity):
             return None

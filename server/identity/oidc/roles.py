@@ -82,7 +82,7 @@ class RoleRoutes(KeyRoutes, WellKnownRoutes):
         now = self.clock.time()
         claims = basic_claims(req, await self.issuer(req), identity.id, role.client_id, now, role.ttl)
         try:
-            claims = template.render(role.template, identity, now) | claims
+            claims = template.render(role.template, identity.at_login(req.caller.alias_metadata), now) | claims
         except InvalidRequest as error:  # the template was valid when it was written
             _log.warning("identity token of role %s was issued without its template: %s", p.name, error)
         token = await asyncio.to_thread(signing.sign, key.signing, claims)

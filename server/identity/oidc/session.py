@@ -14,12 +14,11 @@ from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.errors import PermissionDenied
-from ....framework.messages import NOTHING
 from ....storage.prefix import PrefixView
 from ...access.policy import ACL
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
-from ...access.tokens.entry import CREATOR, TokenEntry
+from ...access.tokens.entry import ALIAS_METADATA, CREATOR, TokenEntry
 from ...access.tokens.tokens import TokenStore
 from ...mounts.mounts import Router
 from ..accounts import login_alias
@@ -76,10 +75,12 @@ class ProviderTokens:
         records the generation of the entity's access tokens.
         """
         caller = req.caller
-        creators = {CREATOR: caller.extensions[CREATOR]} if caller.creators else NOTHING
+        extensions = {ALIAS_METADATA: caller.alias_metadata}
+        if caller.creators:
+            extensions[CREATOR] = caller.extensions[CREATOR]
         generation = await self._identity.access_token_generations.current(root_view(req), entity_id)
         meta = {"entity_id": entity_id, "generation": generation}
-        entry = TokenEntry(type="batch", parent=caller.key, extensions=creators, meta=meta)
+        entry = TokenEntry(type="batch", parent=caller.key, extensions=extensions, meta=meta)
         if caller.type == "batch" or caller.num_uses < 0:
             entry = entry._replace(parent=caller.parent, expire_time=caller.expire_time)
         _, text = await self._tokens.create(root_view(req), entry)
@@ -100,9 +101,16 @@ class ProviderTokens:
         return TokenEntry(meta={"entity_id": code.entity_id})
 
     async def access_token(
-        self, req: CoreRequest, provider: str, source: TokenEntry, meta: Mapping[str, str], now: float, ttl: int
+        self,
+        req: CoreRequest,
+        provider: str,
+        source: TokenEntry,
+        user: Profile,
+        meta: Mapping[str, str],
+        now: float,
+        ttl: int,
     ) -> str:
-        """Create a token with the parent and the creators of ``source``."""
+        """Create a token with the parent and the creators of ``source``, and the alias metadata of ``user``."""
         entry = TokenEntry(
             namespace=req.namespace.token_id,
             path=token_path(provider),
@@ -110,7 +118,7 @@ class ProviderTokens:
             creation_ttl=ttl,
             type="batch",
             parent=source.parent,
-            extensions=source.extensions,
+            extensions={**source.extensions, ALIAS_METADATA: user.alias_metadata},
             meta=meta,
         )
         _, text = await self._tokens.create(root_view(req), entry)

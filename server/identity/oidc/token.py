@@ -140,6 +140,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
             raise OAuthError("invalid_grant", "the user has logged out since the authorization code was issued")
         if not await self.oidc.is_assigned(req.storage, client, identity):
             raise OAuthError("invalid_request", "identity entity not authorized by client assignment")
+        identity = identity.at_login(source.alias_metadata)
         claims = await self._user_claims(req, provider, client, code.scopes, identity)
         claims |= _login_claims(code) | {"c_hash": signing.half_hash(key.algorithm, p.code)}
         if code.nonce:
@@ -195,6 +196,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
                 "the user was disabled, deleted or merged, lost the alias, account or role used to log in, or is no "
                 "longer assigned to this client",
             )
+        identity = identity.at_login(grant.alias_metadata)
         # Many clients repeat their original scopes, including unsupported ones, so additional scopes are ignored.
         requested = set(p.scope.split() or grant.scopes)
         scopes = allowed_scopes(provider, client, (scope for scope in grant.scopes if scope in requested))
@@ -273,6 +275,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
             raise OAuthError("invalid_token", "access token was revoked")
         if not await self.oidc.is_assigned(req.storage, client, identity):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
+        identity = identity.at_login(req.token.alias_metadata)
         claims = await self.scope_claims(req.storage, provider, client, meta["scopes"].split(), identity)
         return claims | {"sub": identity.id}
 
@@ -336,7 +339,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
                 self.identity.view(req), login.identity.id
             ):
                 meta["generation"] = generation
-        return await self.tokens.access_token(req, p.name, login.source, meta, now, lifetime), lifetime
+        return await self.tokens.access_token(req, p.name, login.source, login.identity, meta, now, lifetime), lifetime
 
 
 def _login_claims(record: Code | RefreshGrant) -> dict[str, Any]:
