@@ -79,7 +79,7 @@ class NewPassword(Password):
 
 class OwnPassword(Password):
     new_password: Annotated[str, Field("The new password.", sensitive=True)] = ""
-    keep_sessions: Annotated[bool, Field("Do not revoke the user's other sessions.")] = False
+    keep_sessions: Annotated[bool, Field("Keep the user's other sessions and their passkeys.")] = False
 
 
 class UserParams(NewPassword, TokenParams, old=("bound_cidrs", "max_ttl", "policies", "ttl")):
@@ -139,11 +139,13 @@ class Userpass(Engine):
         return await self._get_user(req.storage, p.username) is not None
 
     @delete("users/{username}", loses="details", revokes=True)
-    async def delete_user(self, req: Request, p: Username) -> None:
-        """Delete a user. Existing tokens remain valid, but cannot be renewed."""
+    async def delete_user(self, req: Request, p: Username) -> Response | None:
+        """Delete a user, and revoke their tokens and leases. The caller's own session lasts until it expires."""
         req.storage.delete(f"user/{p.username}")
         req.storage.delete(f"uid/{p.username}")
-        await self._revoke_refresh_tokens(req, p.username)
+        system = self.context.system
+        warnings = await system.account_deleted(req, p.username) if system is not None else []
+        return Response(warnings=warnings) if warnings else None
 
     @update("users/{username}/password", restricts=True)
     async def write_password(self, req: Request, p: NewPassword) -> None:
@@ -162,24 +164,22 @@ class Userpass(Engine):
             return changed
         if user.hash and p.password and await _verify_password(p.password, user.hash.encode()):
             return changed
-        await self._revoke_refresh_tokens(req, p.username)
-        return replace(changed, passkey_binding="")
-
-    async def _revoke_refresh_tokens(self, req: Request, username: str) -> None:
-        """Revoke the OIDC refresh tokens that applications hold for a user."""
         if self.context.system is not None:
-            await self.context.system.revoke_refresh_tokens(req, username)
+            await self.context.system.revoke_refresh_tokens(req, p.username)
+        return replace(changed, passkey_binding="")
 
     @update("users/{username}/change-password", login="username", not_in_vault=True)
     async def change_password(self, req: Request, p: OwnPassword) -> Response | None:
         """Change your own password. This requires the current password, and a wrong one counts as a failed login.
 
-        The user's other sessions are revoked, unless keep_sessions is set.
+        Unless keep_sessions is set, the user's other sessions are revoked, and the passkeys of this account are
+        deleted. If the user has 2FA, the passkeys remain as second factors, but no longer replace the password.
         """
         user = await self._authenticate(req, p, "the current password is wrong")
         if user.must_change and _strip_newline(p.new_password) == _strip_newline(p.password):
             raise InvalidRequest("the new password must differ from the current one: choose another one")
-        self._store_user(req, p, await _with_password(user, NewPassword(username=p.username, password=p.new_password)))
+        user = await _with_password(user, NewPassword(username=p.username, password=p.new_password))
+        self._store_user(req, p, user if p.keep_sessions else replace(user, passkey_binding=""))
         if p.keep_sessions or self.context.system is None:
             return None
         warnings = await self.context.system.revoke_other_sessions(req, p.username)

@@ -155,7 +155,11 @@ class System(Protocol):
 
     async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
         """Revoke the OIDC refresh tokens and pending logins of the user with this alias name, in the transaction of
-        ``req``. Call this when the user is deleted or gets a new password."""
+        ``req``. Call this when the user gets a new password."""
+
+    async def account_deleted(self, req: Request, name: str, *, role_name: str = "") -> list[str]:
+        """Revoke the tokens and leases of the deleted account with this alias name, except the caller's session, in the
+        transaction of ``req``. ``role_name`` adds the aliases with that metadata. Pass on the returned warnings."""
 
     async def report_unconfirmed(self, path: str, internal: Mapping[str, Any], reason: str) -> None:
         """List a credential as abandoned, because it may still be valid in a system that the mount no longer reaches.

@@ -203,16 +203,19 @@ class Roles(Engine):
         return await self.get_role(req.storage, p.role_name) is not None
 
     @delete("role/{role_name}", loses="details", revokes=True)
-    async def delete_role(self, req: Request, p: RoleName) -> None:
-        """Delete a role and all its secret IDs. Existing tokens remain valid, but cannot be renewed."""
+    async def delete_role(self, req: Request, p: RoleName) -> Response | None:
+        """Delete a role and its secret IDs, and revoke its tokens and leases.
+
+        The caller's own session lasts until it expires.
+        """
         role = await self.get_role(req.storage, p.role_name)
         req.storage.delete(f"role/{p.role_name}")  # a damaged role reads as absent, and must be deleted too
-        if role is None:
-            return
-        req.storage.delete(f"role-id/{self.hash(role.role_id)}")
-        req.storage.put(f"gone/{role.uid}", b"", new=True)
-        if self.context.system is not None:
-            await self.context.system.revoke_refresh_tokens(req, role.role_id)
+        if role is not None:
+            req.storage.delete(f"role-id/{self.hash(role.role_id)}")
+            req.storage.put(f"gone/{role.uid}", b"", new=True)
+        system, role_id = self.context.system, role.role_id if role else ""
+        warnings = await system.account_deleted(req, role_id, role_name=p.role_name) if system is not None else []
+        return Response(warnings=warnings) if warnings else None
 
 
 def check_id(value: str, field_name: str) -> None:

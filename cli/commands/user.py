@@ -81,6 +81,11 @@ def change_password(run: Invocation) -> int:
         mount, separator, username = login_path.rpartition("/login/")
         if not separator:
             raise CommandError("This token was not issued by a userpass login.", 1)
+        if not run.flags.get_bool("keep-sessions") and _has_passkeys(run):
+            terminal.warn(
+                "This removes your passkeys, because anyone who knew your password could have added one. If you have "
+                "2FA, they remain only as a second factor. Afterwards, add your own again in the web UI."
+            )
         body = {
             "password": read_password(run, "Current password"),
             "new_password": _read_new_password(run, "New password"),
@@ -192,11 +197,18 @@ def _call_entity_action(run: Invocation, action: str, body: dict[str, Any], desc
         return extract_data(run, run.echoing_client.write(path, body))
 
 
+def _has_passkeys(run: Invocation) -> bool:
+    with suppress(ClientError):
+        return bool(extract_data(run, client_without_wrapping(run).read("identity/mfa/self/passkeys"))["passkeys"])
+    return False
+
+
 def _visible_passkeys(run: Invocation) -> list[dict[str, Any]]:
-    """Return the passkeys of the named user, or none if the caller may not read the user's 2FA status."""
+    """Return the passkeys that a reset would keep, or none if the caller may not read the user's 2FA status."""
     with suppress(ClientError):
         path = f"identity/mfa/status/{_lookup_id(run, 'entity', run.args[0])}"
-        return list(extract_data(run, client_without_wrapping(run).read(path)).get("existing_passkeys", ()))
+        status = extract_data(run, client_without_wrapping(run).read(path))
+        return list(status.get("existing_passkeys", ())) if status["enabled"] else []
     return []
 
 
@@ -302,9 +314,10 @@ USER = Group(
         Command(
             "change-password",
             change_password,
-            "Changes your own userpass password, and revokes your other sessions.\n\n    $ caveau user change-password",
+            "Changes your own userpass password, revokes your other sessions and removes your passkeys.\n"
+            "If you have 2FA, the passkeys remain only as a second factor.\n\n    $ caveau user change-password",
             summary="Change your password",
-            flags=(Flag("keep-sessions", "bool", "Do not revoke your other sessions."),),
+            flags=(Flag("keep-sessions", "bool", "Keep your other sessions and your passkeys."),),
         ),
         Command(
             "lost-phone",
@@ -335,13 +348,16 @@ USER = Group(
             reset_password,
             "Resets a user's password, and prints a new invitation link. The command also clears any "
             "login lockout and\n"
-            "revokes the user's sessions.\n\n"
+            "revokes the user's sessions. It removes the user's passkeys, unless they are a second factor.\n\n"
             "    $ caveau user reset-password mia",
             summary="Reset a user's password",
             usage="[options] NAME",
             arity=ONE,
             formats=True,
-            flags=(*_LOGIN_FLAGS, Flag("remove-passkeys", "bool", "Also remove the user's passkeys.")),
+            flags=(
+                *_LOGIN_FLAGS,
+                Flag("remove-passkeys", "bool", "Remove the user's passkeys even if they are a second factor."),
+            ),
         ),
         Command(
             "revoke-sessions",

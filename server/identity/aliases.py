@@ -19,7 +19,7 @@ from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_
 from .credentials import CredentialRevoker, Event
 from .directory import Directory, T, alias_names
 from .mfa.requirements import Requirements
-from .records import EXTERNAL, Alias, Entity, Group, new_id
+from .records import BY_CLIENT, BY_COMMAND, EXTERNAL, Alias, Entity, Group, new_id
 from .store import IdentityStore
 
 
@@ -97,7 +97,8 @@ class AliasRoutes(RouteGroup):
         if old is not None and old.alias_on(p.mount_accessor) is not None:
             raise InvalidRequest("Alias already exists for requested entity and mount accessor")
         owner = old or Entity(new_id(), await entities.generate_name(view), now, now)
-        alias = Alias(new_id(), p.name, p.mount_accessor, now, now, custom_metadata=custom_metadata)
+        creator = BY_CLIENT if req.logical_request.parent is None else BY_COMMAND
+        alias = Alias(new_id(), p.name, p.mount_accessor, now, now, custom_metadata=custom_metadata, creator=creator)
         await self.requirements.save_entity(req, owner.with_alias(alias), old)
         return {"canonical_id": owner.id, "id": alias.id}
 

@@ -15,6 +15,7 @@ from enum import Enum
 from functools import partial
 from typing import Final
 
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.errors import StorageDamaged
 from ...framework.records import record_class
 from ...framework.storage import View
@@ -24,12 +25,15 @@ from ...storage.store import MAX_ATTEMPTS, Store
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
-from ..access.tokens.entry import UNKNOWN_LOGIN, login_key
+from ..access.tokens import mount_generations
+from ..access.tokens.entry import MOUNT, UNKNOWN_LOGIN, login_key
+from ..access.tokens.generations import ALL_MOUNTS
 from ..access.tokens.join_tokens import JOIN_TOKEN_PREFIX, revoke_join_tokens
 from ..access.tokens.tokens import TokenStore
 from ..mounts.layout import Namespace
 from .issued_join_codes import IssuedJoinCodes
-from .mfa.changes import remove_factors
+from .mfa.changes import remove_factors, remove_passkeys_without_2fa
+from .mfa.status import TwoFactor
 from .records import Entity
 from .refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from .session_revocations import SessionRevocations
@@ -50,6 +54,7 @@ _DAMAGED_TOKEN_WARNING: Final = f"A damaged token may remain, and a repair could
 _DAMAGED_CODES_WARNING: Final = (
     f"Unused join codes that the account has issued stay valid, because their list is damaged. {_DAMAGED_ADVICE}"
 )
+_DAMAGED_PASSKEYS_WARNING: Final = f"Any passkeys of the user were kept, because a record is damaged. {_DAMAGED_ADVICE}"
 UNTRACKED_NOTICE: Final = (
     "This does not revoke the orphan tokens, wrapping tokens, secret IDs, certificates or logins that the account may "
     "have created, and the secrets that it has read stay known. After a theft, look for them in the audit log."
@@ -67,15 +72,13 @@ class Event(Enum):
     PASSWORD_RESET = "Reset password", "`caveau user reset-password`, or **Reset password**"
     LOST_PHONE = "Lost phone", "`caveau user lost-phone`, or **Lost phone**"
     MACHINE_REVOKED = "Revoke machine", "`caveau machine new-code -revoke`"
-    PASSWORD_OVERWRITTEN = (
-        "Overwrite password",
-        "`auth/userpass/users/NAME` gets a different password or is deleted, or an AppRole is deleted.",
-    )
+    PASSWORD_OVERWRITTEN = "Overwrite password", "`auth/userpass/users/NAME` gets a different password."
+    ACCOUNT_DELETED = "Delete account", "A userpass user or an AppRole is deleted."
     ALIAS_REMOVED = "Remove alias", "An entity alias is deleted, renamed or moved to another entity."
     AUTH_DISABLED = "Disable auth method", "`caveau auth disable`"
     DISABLED = "Disable", "The entity is disabled."
     MERGED = "Merge", "The entity is merged into another entity."
-    DELETED = "Delete", "The entity is deleted through the identity API."
+    DELETED = "Delete entity", "The entity is deleted through the identity API."
     OFFBOARDED = "Offboard", "`caveau user offboard`, or **Offboard**"
     REPAIRED = "Repair", "`caveau operator repair -revoke-tokens` or `operator lockdown`, which apply to all users"
 
@@ -98,6 +101,7 @@ class Revocation:
     spared: Collection[str] = ()
     keeps_batch: bool = False
     has_batch: bool = False  # whether ``keeps_batch`` may have left a token valid
+    is_reported: bool = True  # whether a response reports the ``sessions``, which must then be counted
     sessions: int = 0
     warnings: list[str] = field(default_factory=list)
     missed: dict[str, str] = field(default_factory=dict)
@@ -141,6 +145,7 @@ class CredentialRevoker:
     _identity: IdentityStore
     _sessions: Sessions
     _session_revocations: SessionRevocations
+    _two_factor: TwoFactor
     _webhooks_owned_by: Callable[[set[str]], list[str]]
     _disable_webhooks: Callable[[set[str]], Awaitable[None]]
 
@@ -172,10 +177,35 @@ class CredentialRevoker:
         if r.keeps_batch:
             r.has_batch = await self._session_revocations.may_have_batch_tokens([scope.entity for scope in r.scopes])
         await self._apply(event, r)
-        if event is Event.DELETED:
-            await self._session_revocations.forget(root_view(req), entity)
         r.warnings += r.missed.values()
         return r
+
+    async def revoke_for_deleted_entity(self, req: CoreRequest, entity: Entity) -> list[str]:
+        """Return warnings like ``revoke_for_alias``. Nothing is spared, because no token works without its entity."""
+        r = Revocation(
+            self._identity.view(req), entity, None, req, scopes=[Scope(entity, ALL_MOUNTS)], is_reported=False
+        )
+        await self._apply(Event.DELETED, r)
+        self._session_revocations.forget_batch_expiry(root_view(req), entity)
+        return list(r.missed.values())
+
+    async def revoke_for_deleted_account(self, req: CoreRequest, entities: Sequence[Entity], name: str) -> list[str]:
+        """Revoke what the login ``name`` of the request's auth mount has obtained, except the caller's session.
+
+        ``entities`` are those that may have its alias. Return warnings like ``revoke_for_alias``.
+        """
+        view, accessor, damaged = self._identity.view(req), req.mount.entry.accessor, set[str]()
+        former = await self._sessions.former_scopes(view, accessor, name, damaged)
+        current = [self._sessions.login_scope(entity, accessor, name) for entity in entities]
+        for scope in {scope.entity.id: scope for scope in (*former, *current)}.values():
+            spared = await self._sessions.of_caller(req, [scope])
+            r = Revocation(view, scope.entity, None, req, scopes=[scope], spared=spared, is_reported=False)
+            if scope in current:
+                await self._apply(Event.ACCOUNT_DELETED, r)
+            else:  # The entity that the login has left keeps everything else.
+                await self._revoke_sessions(r)
+                await self._revoke_access_tokens(r)
+        return [_DAMAGED_LOGINS_WARNING] if damaged else []
 
     def webhooks_of(self, req: CoreRequest, entity: Entity) -> list[str]:
         """Return the enabled webhooks of an entity, like ``manageable_webhooks``."""
@@ -212,6 +242,7 @@ class CredentialRevoker:
             if (entity := await self._identity.entities.get(txn, entity_id)) is not None:
                 await self._apply(Event.AUTH_DISABLED, Revocation(txn, entity, {accessor}))
 
+        await self._revoke_batch_tokens(accessor, view)
         for kind in KINDS:
             if Event.AUTH_DISABLED in kind.revoked_by:
                 for holder in await self._store.list(self._namespace.prefix + kind.folder):
@@ -221,6 +252,18 @@ class CredentialRevoker:
                         else:
                             await revoke_entity(view, holder.removesuffix("/"))
 
+    async def _revoke_batch_tokens(self, accessor: str, view: View | None) -> None:
+        """Revoke the batch tokens of a disabled auth mount, and their leases."""
+        prefix, tokens, yielder = self._namespace.prefix, self._tokens, CooperativeYield()
+        repeat = partial(mount_generations.repeat_revocation, prefix=prefix, accessor=accessor)
+        spared = await (self._store.run(repeat) if view is None else repeat(view))
+        async for key in mount_generations.lease_parent_keys(self._store, prefix):
+            lease_parent = await tokens.for_revocation(self._store, key)
+            if lease_parent and lease_parent.extensions.get(MOUNT) == accessor and key != spared:
+                revoke = partial(tokens.trees.revoke, key=key)
+                await (self._store.run(revoke) if view is None else revoke(view))
+            await yielder.maybe_yield()
+
     async def _apply(self, event: Event, revocation: Revocation) -> None:
         for kind in KINDS:
             if event in kind.revoked_by:
@@ -229,6 +272,12 @@ class CredentialRevoker:
 
     async def _revoke_sessions(self, r: Revocation) -> None:
         assert r.req is not None
+        if not r.is_reported:
+            for entity, points, login in r.scopes:
+                await self._session_revocations.revoke(root_view(r.req), entity, points, r.spared, login)
+                if r.req.logical_request.parent is None:  # Offboarding decides itself how long it waits.
+                    r.req.after_commit.append(partial(self._session_revocations.delete_tokens_now, entity))
+            return
         r.sessions, is_complete = await self._sessions.revoke_all(
             r.req, r.scopes, r.spared, is_own=r.is_own, keeps_batch=r.keeps_batch
         )
@@ -279,6 +328,13 @@ class CredentialRevoker:
         assert r.req is not None
         await remove_factors(self._identity, r.req, r.entity.id)
 
+    async def _remove_passkeys(self, r: Revocation) -> None:
+        assert r.req is not None
+        try:
+            await remove_passkeys_without_2fa(self._identity, self._two_factor, r.req, r.entity.id, r.mounts)
+        except StorageDamaged:  # The user may have 2FA.
+            r.missed["passkeys"] = _DAMAGED_PASSKEYS_WARNING
+
     async def _revoke_webhooks(self, r: Revocation) -> None:
         assert r.req is not None
         owners = {r.entity.id, *r.entity.merged}  # a webhook keeps the ID that its owner had before a merge
@@ -309,19 +365,20 @@ async def _revoke_all_tokens(store: Store, tokens: TokenStore, prefixes: Sequenc
 
 _RECOVERY: Final = {Event.PASSWORD_RESET, Event.LOST_PHONE}
 _THEFT: Final = {*_RECOVERY, Event.MACHINE_REVOKED}  # an attacker may have had the account
-_ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, *_THEFT}
+_ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, Event.ACCOUNT_DELETED, *_THEFT}
 _LOGIN_REMOVED: Final = {Event.PASSWORD_OVERWRITTEN, Event.ALIAS_REMOVED}
+_PASSWORD_REPLACED: Final = {Event.PASSWORD_CHANGED, Event.PASSWORD_OVERWRITTEN, Event.ACCOUNT_DELETED}
 _DELETION: Final = {Event.DELETED, Event.OFFBOARDED}
 _ID_REMOVED: Final = {*_DELETION, Event.MERGED}
 
 TOKEN: Final = Kind(
     "Token, with its child tokens",
     "A user who logs in",
-    revoked_by={*_ALL_SESSIONS, Event.OFFBOARDED, Event.REPAIRED},
+    revoked_by={*_ALL_SESSIONS, *_DELETION, Event.REPAIRED},
     revoke=CredentialRevoker._revoke_sessions,
     revoke_all=_revoke_all_tokens,
     folder="sys/token/id/",
-    invalid_after={Event.LOGGED_OUT, Event.AUTH_DISABLED, Event.DELETED},
+    invalid_after={Event.LOGGED_OUT, Event.AUTH_DISABLED},
     suspended_by={Event.DISABLED},
 )
 KINDS: Final = (
@@ -331,7 +388,7 @@ KINDS: Final = (
         "A user whose auth method issues batch tokens",
         revoked_by={Event.REPAIRED},
         revoke_all=lambda store, tokens, prefixes: tokens.revoke_batch_tokens(store, prefixes),
-        invalid_after={*_ALL_SESSIONS, *_DELETION},
+        invalid_after={*_ALL_SESSIONS, *_DELETION, Event.AUTH_DISABLED},
         suspended_by={Event.DISABLED},
     ),
     Kind(
@@ -342,7 +399,7 @@ KINDS: Final = (
     Kind(
         "Lease of a batch token from a login",
         "A batch token whose policies allow it",
-        invalid_after=TOKEN.revoked_by,
+        invalid_after={*TOKEN.revoked_by, Event.AUTH_DISABLED},
     ),
     Kind(
         "Orphan token or wrapping token",
@@ -385,7 +442,7 @@ KINDS: Final = (
         revoked_by={*_RECOVERY, *_ID_REMOVED, Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED, Event.REPAIRED},
         revoke=CredentialRevoker._withdraw_invitation,
         folder="identity/invitation/",
-        invalid_after={Event.PASSWORD_CHANGED, Event.PASSWORD_OVERWRITTEN},
+        invalid_after=_PASSWORD_REPLACED,
     ),
     Kind(
         "Invitation that the user issued",
@@ -419,8 +476,15 @@ KINDS: Final = (
     Kind(
         "Passkey in place of a password",
         "A direct login with the password or a current factor, or an invited user",
-        invalid_after={*_RECOVERY, *_DELETION, Event.PASSWORD_OVERWRITTEN},
+        invalid_after={*_RECOVERY, *_DELETION, *_PASSWORD_REPLACED},
         suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},
+    ),
+    Kind(
+        "Passkey of a user without 2FA, as a future second factor",
+        "A direct login with the password, or an invited user",
+        revoked_by={Event.PASSWORD_CHANGED, Event.PASSWORD_RESET},
+        revoke=CredentialRevoker._remove_passkeys,
+        invalid_after={Event.LOST_PHONE, *_DELETION},
     ),
     Kind(
         "Second factor: TOTP key, recovery code or passkey",
@@ -435,7 +499,7 @@ KINDS: Final = (
         "A token that may write the webhook and subscribe to its events",
         revoked_by={*_THEFT, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_webhooks,
-        invalid_after={Event.DELETED},
+        invalid_after={Event.ACCOUNT_DELETED, Event.DELETED},
         suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},
     ),
     Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),

@@ -113,7 +113,7 @@ class EntityRoutes(RouteGroup):
 
     @delete("entity/id/{id}", "entity/name/{name:some}", loses="details", revokes=True)
     async def delete_entity(self, req: CoreRequest, p: IdOrName) -> Response | None:
-        """Delete an entity and its aliases. Its tokens become invalid."""
+        """Delete an entity and its aliases, and revoke its tokens and their leases."""
         entity = await self.identity.entities.find(self.identity.view(req), p.id, p.name)
         warnings = [] if entity is None else await self._delete(req, entity)
         return Response(warnings=warnings) if warnings else None
@@ -155,9 +155,9 @@ class EntityRoutes(RouteGroup):
     async def _delete(self, req: CoreRequest, entity: Entity) -> list[str]:
         """Return warnings about what could not be revoked."""
         await self.requirements.release_entity(req, entity)
-        revoked = await self.revoker.revoke(req, Event.DELETED, entity)
+        warnings = await self.revoker.revoke_for_deleted_entity(req, entity)
         await self.identity.delete(self.identity.view(req), entity)
-        return revoked.warnings
+        return warnings
 
     async def _format_entity(self, req: CoreRequest, entity: Entity | None) -> dict[str, Any]:
         """Format an entity for a read response. Raises NotFound if ``entity`` is None."""

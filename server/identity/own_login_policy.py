@@ -15,7 +15,7 @@ from ..access.policy.policies import PolicyStore
 from ..mounts.mounts import MountEntry, Router
 
 LITERAL_MOUNT_PATH: Final = re.compile(r"[\w./@ -]+")  # none of these characters has a meaning in a policy
-_NAME: Final = re.compile(r".*own-login(-\d+)?")
+POLICY_NAME: Final = re.compile(r".*own-login(-\d+)?")
 _FIRST_LINE: Final = re.compile(
     r'path "(?P<point>[^"{]+/)users/\{\{identity\.entity\.aliases\.(?P<accessor>[\w-]+)\.name'
     r"|# The auth method (?P<absent>[\w-]+) "
@@ -42,7 +42,7 @@ def policy_text(accessor: str, point: str) -> str:
 async def follow_mount(policies: PolicyStore, router: Router, store: ReadView, txn: View, mount: MountEntry) -> None:
     """Update the policies of an auth mount that gets a path, and those of any other mount that had this path."""
     # The names are listed outside the transaction, which would otherwise conflict with every new policy.
-    for name in filter(_NAME.fullmatch, await policies.names(store)):
+    for name in filter(POLICY_NAME.fullmatch, await policies.names(store)):
         stored = await policies.get(IntactView(txn), name)
         if stored is None or (match := _FIRST_LINE.match(stored.text)) is None:
             continue

@@ -22,6 +22,8 @@ from ..access.tokens.entry import AliasMetadata
 INTERNAL, EXTERNAL = "internal", "external"
 """Types of groups. The members of internal groups are set manually, and those of external groups by auth methods at
 login."""
+BY_COMMAND, BY_CLIENT = "command", "client"
+"""The creators of entity aliases: a route that creates a whole user or machine, or a client's request for the alias."""
 _MAX_CACHED_LOGINS = 256  # of one entity, with different metadata
 
 
@@ -70,6 +72,7 @@ class Alias:
     custom_metadata: Mapping[str, str] = field(default_factory=dict)
     merged_from: tuple[str, ...] = ()
     earlier_metadata: Mapping[str, str] | None = later_field(None, ignorable=True)
+    creator: str = later_field("", ignorable=True)  # empty if a login or an earlier release has created it
 
 
 @record_class(frozen=True, slots=True)

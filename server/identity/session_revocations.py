@@ -95,13 +95,10 @@ class SessionRevocations:
                 return True
         return False
 
-    async def forget(self, view: View, entity: Entity) -> None:
-        """Delete the generations of an entity that is being deleted. A pending cleanup deletes its own."""
+    def forget_batch_expiry(self, view: View, entity: Entity) -> None:
+        """Call this for an entity that is being deleted. The cleanup of its tokens deletes its generations."""
         for entity_id in (entity.id, *entity.merged):
             view.delete(batch_expiry_key(self._namespace.token_id, entity_id))
-            with suppress(DamagedEntry):  # It may be pending, so it is left to the repair.
-                if not (await self._generation(view, entity_id)).is_pending:
-                    self._put(view, entity_id, FIRST)
 
     async def delete_tokens_now(self, entity: Entity) -> None:
         """Delete the revoked tokens of an entity. If that fails or is slow, it is left to the background job."""

@@ -83,6 +83,9 @@ class Sessions:
         own = Scope(entity, ALL_MOUNTS if mounts is None else self._mount_points(mounts))
         return [own, *(scope for scope in former if scope.entity.id != entity.id)]
 
+    def login_scope(self, entity: Entity, accessor: str, alias_name: str) -> Scope:
+        return Scope(entity, self._mount_points([accessor]), login_key(accessor, alias_name))
+
     async def former_scopes(self, view: ReadView, accessor: str, alias_name: str, damaged: set[str]) -> list[Scope]:
         """Return the scopes of the sessions that a login has left with the entities that it has belonged to."""
         identity, login, points = self._identity, login_key(accessor, alias_name), self._mount_points([accessor])
@@ -266,7 +269,7 @@ class Sessions:
             req.after_commit.append(audit_others)
 
     def _mount_points(self, accessors: Iterable[str]) -> Mapping[str, str]:
-        """Return the points of auth mounts by accessor. A disabled one, whose batch tokens remain, matches no path."""
+        """Return the points of auth mounts by accessor. A disabled one matches no path."""
         points = {mount.entry.accessor: mount.entry.point for mount in self._router}
         return {accessor: points.get(accessor, accessor) for accessor in accessors}
 

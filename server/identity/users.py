@@ -58,7 +58,7 @@ class NewUserParams(LoginParams):
 
 class ResetParams(EntityId, LoginParams):
     remove_passkeys: Annotated[
-        bool, Field("Also remove the user's passkeys. Requires the permission to use admin-destroy.")
+        bool, Field("Remove the passkeys even if the user has 2FA. Requires the permission to use admin-destroy.")
     ] = False
 
 
@@ -122,8 +122,9 @@ class UserRoutes(RouteGroup):
     async def reset_password(self, req: CoreRequest, p: ResetParams) -> Response:
         """Replace the password of an entity's userpass user, unlock the user, and revoke the entity's sessions.
 
-        The entity's passkeys no longer replace the password, but remain a second factor. The response lists them.
-        The caller must also be allowed to update the user, and to use auth/token/revoke-accessor.
+        The entity's passkeys are deleted. If the user has 2FA, they instead remain as second factors that no longer
+        replace the password, and the response lists them. The caller must also be allowed to update the user, and to
+        use auth/token/revoke-accessor.
 
         remaining_logins names the entity's other logins, whose credentials stay valid. still_needed lists any steps
         without which the user cannot log in. Unlocking is skipped if the caller may not use sys/locked-users.

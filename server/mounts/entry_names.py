@@ -57,6 +57,7 @@ _NAMESPACE_NAMES: Final = {
     "sys/token/batch-keys": "the keys of migrated batch tokens",
     "sys/token/batch-expiry/": "the expiry of the batch tokens of the entity with ID {}",
     "sys/token/generation/": "the record of revoked sessions of the entity with ID {}",
+    "sys/token/mount-generation/": "the record of revoked batch tokens of the auth method with accessor {}",
     "sys/token/ending/": "the marker of a revoked token whose children remain",
     "sys/token/disabled/": "the marker of a disabled auth method whose tokens remain",
     "sys/token/": "an index entry of the token store",

@@ -242,11 +242,16 @@ class MountSystem:
         return await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_CHANGED, name)
 
     async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
-        """Report that the user with the alias ``name`` was deleted or got a different password."""
+        """Report that the user with the alias ``name`` got a different password."""
         from ..identity.credentials import Event  # loaded on first use
 
         if isinstance(req, CoreRequest):  # otherwise the server itself calls the engine, as during a migration
             await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_OVERWRITTEN, name)
+
+    async def account_deleted(self, req: Request, name: str, *, role_name: str = "") -> list[str]:
+        if not isinstance(req, CoreRequest):  # the server itself calls the engine of a disabled mount
+            return []
+        return await self._tenant.deleted_accounts.revoke(req, name, role_name)
 
     async def report_unconfirmed(self, path: str, internal: Mapping[str, Any], reason: str) -> None:
         await abandon_credential(self._tenant.store, self._tenant.namespace, path, internal, reason)

@@ -26,6 +26,8 @@ from ..access.leases.revocations import Revocations
 from ..access.policy.policies import PolicyStore
 from ..access.requests.quotas import dump_mount_quotas
 from ..access.requests.routing import Routing
+from ..access.tokens import mount_generations
+from ..access.tokens.entry import TokenEntry
 from ..identity.own_login_policy import follow_mount
 from ..identity.store import IdentityStore
 from ..mounts.layout import ROOT, path_conflict_key
@@ -300,7 +302,9 @@ class MountTable:
         if new.engine is not old.engine:
             self._background.spawn(_cleanup(old), f"cleanup {old.point}")
 
-    async def disable(self, view: View, point: str) -> Callable[[], asyncio.Task[bool]] | None:
+    async def disable(
+        self, view: View, point: str, caller: TokenEntry | None = None
+    ) -> Callable[[], asyncio.Task[bool]] | None:
         """Disable a mount. Return a function to call after the commit, or None if the mount is missing.
 
         The function returns the task that revokes the mount's tokens, frees the path and returns whether the data was
@@ -317,6 +321,8 @@ class MountTable:
         mount = self._router.get(point)
         entry = replace(entry, quotas=await dump_mount_quotas(view, self._namespace.path, point) or entry.quotas)
         self._save(view, replace(entry, tainted=True))
+        if entry.table == "auth":
+            mount_generations.begin_revocation(view, self._prefix, entry.accessor, caller)
         on_commit(view, lambda: self._router.remove(point) if mount is None else self._router.retire(point, mount))
         return lambda: self._background.spawn(self._purge(entry, mount), purge)
 

@@ -52,6 +52,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable
 
     from ..identity.credentials import CredentialRevoker
+    from ..identity.deleted_accounts import DeletedAccounts
     from ..identity.machine_reports import MachineReports
     from ..identity.mfa.changes import Enrollments
     from ..identity.mfa.login import LoginMfa
@@ -287,8 +288,15 @@ class Tenant:
 
         return CredentialRevoker(
             self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations,
+            self.two_factor,
             partial(self.hooks.webhooks_owned_by, self.namespace), partial(self.hooks.disable_webhooks, self.namespace),
         )  # fmt: skip
+
+    @cached_property
+    def deleted_accounts(self) -> DeletedAccounts:
+        from ..identity.deleted_accounts import DeletedAccounts
+
+        return DeletedAccounts(self.store, self.identity, self.revoker, self.mfa, self.two_factor)
 
     @cached_property
     def machine_reports(self) -> MachineReports:

@@ -189,7 +189,7 @@ class MountRoutes(RouteGroup):
         point = f"auth/{path}" if is_auth else path
         if point.endswith("/tune/"):
             raise UnsupportedOperation(MultipleErrors("unsupported operation").args[0])
-        purge = await self.mounts.disable(root_view(req), point)
+        purge = await self.mounts.disable(root_view(req), point, req.caller)
         if purge is None:
             return None
         # Revoke leases now, while the engine still exists. Tokens are revoked later by the purge, because the caller's

@@ -47,8 +47,7 @@ def record_token(world, name, auth, account, *, is_login=False, parent=None):
     token.sources |= {("sessions", entity), *(("from", each) for each in token.lineage())}
     if is_login:
         token.sources |= {("logins", entity, account.mount), ("sessions", account)}
-    if token.direct:  # A batch token is not stored, so it outlives its auth mount.
-        token.sources.add(("mount", account.mount))
+        token.sources.add(("mount", account.mount) if token.direct else ("batch logins", account.mount))
     return world.ledger.add(token)
 
 

@@ -407,7 +407,8 @@ async def test_renewal_follows_the_role(server):
     await server.call("update", ROLE, {"token_ttl": "2h", "token_policies": "another"})
     renewed = (await server.call("update", "auth/token/renew-self", token=token)).auth
     assert (renewed["lease_duration"], renewed["policies"]) == (2 * HOUR, ("default", "p"))
-    await server.call("delete", ROLE)
+    await server.policy("p", f'path "{ROLE}" {{ capabilities = ["delete"] }}')
+    await server.call("delete", ROLE, token=token)  # Any other token of the role is revoked.
     with pytest.raises(InvalidRequest, match="deleted"):
         await server.call("update", "auth/token/renew-self", token=token)
 

@@ -190,7 +190,7 @@ async def test_updating_an_unknown_user_returns_404(server, path):
         await server.call("update", f"{USERS}nobody/{path}", {"password": "x"})
 
 
-async def test_renewal_fails_after_a_policy_change_or_user_deletion(server):
+async def test_renewal_fails_after_a_policy_change_or_deleting_oneself(server):
     token = (await login(server))["client_token"]
     await server.call("update", USERS + "ann", {"token_ttl": "2h"})
     assert (await server.call("update", "auth/token/renew-self", token=token)).auth["lease_duration"] == 7200
@@ -199,7 +199,8 @@ async def test_renewal_fails_after_a_policy_change_or_user_deletion(server):
     await server.call("update", USERS + "ann", {"token_policies": "p,more"})
     with pytest.raises(InvalidRequest, match="policies have changed"):
         await server.call("update", "auth/token/renew-self", token=token)
-    await server.call("delete", USERS + "ann")
+    await server.policy("p", f'path "{USERS}ann" {{ capabilities = ["delete"] }}')
+    await server.call("delete", USERS + "ann", token=token)
     with pytest.raises(InvalidRequest, match="deleted"):
         await server.call("update", "auth/token/renew-self", token=token)
     assert await server.alive(token)

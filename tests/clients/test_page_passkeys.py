@@ -158,6 +158,39 @@ def test_an_administrator_turns_passkeys_on_and_a_user_makes_one_the_second_fact
     page.wait_for_text("The passkey has been removed")
 
 
+def test_changing_a_password_announces_the_removal_of_passkeys_and_offers_to_add_one(page, accessible, client):
+    address = turn_on_passkeys(client)
+    client.write_data("identity/user", data={"name": "ada", "password": "p"})
+    client.auth.userpass.update_password_on_user("ada", "p")  # so that it is no longer temporary
+
+    def add_passkey(button, password, name):
+        page.click(button)
+        page.fill("Your password", password)
+        page.click("Continue")
+        page.fill("Passkey name", name)
+        page.click("Create passkey")
+        page.wait_for_text(name)
+
+    open_login_page(page, address)
+    page.fill("Username", "ada")
+    page.fill("Password", "p")
+    page.click("Log in")
+    page.click("ada")
+    page.wait_for_text("Log out my other devices")
+    assert "also removes your passkeys" not in page.text
+    add_passkey("Add passkey", "p", "Unknown laptop")
+    page.wait_for_text("also removes your passkeys")
+    page.fill("Current password", "p")
+    page.fill("New password", "a new password")
+    page.click("Change password")
+    page.wait_for_text("Add your passkey again")
+    accessible()
+    add_passkey("Add your passkey again", "a new password", "My phone")
+    assert "Unknown laptop" not in page.text
+    open_login_page(page, address)
+    log_in_with_passkey(page)
+
+
 def test_turning_on_2fa_and_resetting_a_password_offer_to_remove_passkeys(page, accessible, server, client):
     address = turn_on_passkeys(client)
     entity_ids = {}
@@ -166,8 +199,12 @@ def test_turning_on_2fa_and_resetting_a_password_offer_to_remove_passkeys(page, 
         client.auth.userpass.update_password_on_user(name, "p")  # so that it is no longer temporary
         user, own = hvac.Client(url=server.address), "identity/mfa/self/passkeys"
         user.auth.userpass.login(name, "p")
-        credential = Authenticator().create(user.write(f"{own}/options", password="p")["data"], origin=address)
+        device = Authenticator()
+        credential = device.create(user.write(f"{own}/options", password="p")["data"], origin=address)
         user.write(f"{own}/add", name="Unknown laptop", credential=credential)
+        if name == "bob":  # Without 2FA, a reset removes the passkeys anyway.
+            proof = device.sign(user.write_data(f"{own}/challenge")["data"], origin=address)
+            user.write(f"{own}/require", current_passkey=proof)
         user.adapter.close()
 
     def choose_removal():

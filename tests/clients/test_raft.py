@@ -133,12 +133,19 @@ def test_hvac_joins_reads_and_removes(nodes: Nodes) -> None:
         assert [server["node_id"] for server in servers] == ["first"]
 
 
-def test_a_machine_joins_with_a_token_from_a_file(nodes: Nodes, tmp_path: Path) -> None:
-    code, out, error = nodes.run("operator raft join-token", "-ttl=5m", "-format=json")
-    assert code == 0, error
+def test_a_machine_joins_with_a_token_from_a_file_unless_it_is_revoked(nodes: Nodes, tmp_path: Path) -> None:
     file = tmp_path / "token"
-    file.write_text(json.loads(out)["data"]["join_token"] + "\n")
     arguments = (f"-join-token-file={file}", nodes.first.address)
+
+    def create_token() -> None:
+        code, out, error = nodes.run("operator raft join-token", "-ttl=5m", "-format=json")
+        assert code == 0, error
+        file.write_text(json.loads(out)["data"]["join_token"] + "\n")
+
+    create_token()
+    assert nodes.run("operator raft join-token", "-revoke")[0] == 0
+    assert "join token is invalid" in nodes.run("operator raft join", *arguments, at=nodes.second)[2]
+    create_token()
     assert nodes.run("operator raft join", *arguments, at=nodes.second)[0] == 0
     until(lambda: nodes.health(nodes.second) == 503)  # Sealed, and no longer uninitialized.
     nodes.run("operator unseal", nodes.key, at=nodes.second)

@@ -73,8 +73,7 @@ class Logins:
         if kind == "batch":
             if isinstance(mount.engine, AssignsPolicies):
                 extensions[ACCOUNT] = mount.engine.login_account(auth.internal)
-            if profile is not None:
-                extensions[MOUNT] = mount.entry.accessor
+            extensions[MOUNT] = mount.entry.accessor
         elif browser := describe_browser(req.logical_request.headers.get("User-Agent", "")):
             extensions[BROWSER] = browser
         entry = TokenEntry(

@@ -1,4 +1,4 @@
-"""Lease parents are stored tokens that stand in for the batch tokens from an entity's logins.
+"""Lease parents are stored tokens that stand in for the batch tokens from logins.
 
 Such a batch token is not stored, and has no parent. When it obtains a lease, it gets its own lease parent, so that a
 revocation can find the token's leases, or spare them. A lease parent has no value with which a client could use it, and
@@ -34,8 +34,9 @@ def login_path(token: TokenEntry) -> str:
 
 
 def needs_lease_parent(token: TokenEntry) -> bool:
-    """Return whether a token is a batch token of an entity, and has no parent."""
-    return token.type == "batch" and bool(token.entity_id) and not token.parent and token.path.startswith("auth/")
+    """Return whether a token is a batch token of an entity or from a login, and has no parent."""
+    has_holder = bool(token.entity_id) or MOUNT in token.extensions
+    return token.type == "batch" and has_holder and not token.parent and token.path.startswith("auth/")
 
 
 def own_lease_parent(token: TokenEntry, generation: int = 0) -> TokenEntry:

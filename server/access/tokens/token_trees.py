@@ -285,7 +285,7 @@ class DisabledMounts:
             view.delete(self._key(namespace, point))
 
     def covers(self, token: TokenEntry) -> bool:
-        """Return whether a disabled mount issued the token. Always false for batch tokens, which cannot be revoked."""
+        """Return whether a disabled mount issued the token. For batch tokens, see ``mount_generations``."""
         if token.type == "batch" or (cutoff_ms := self._cutoff_ms(token)) < 0:
             return False
         return was_issued_before(token.creation_time, cutoff_ms, self._clock.time())

@@ -36,11 +36,21 @@ from ....storage.store import Store, Transaction
 from ...mounts.layout import ROOT, Namespace, cubbyholes_prefix, token_namespace_prefix
 from ..expiry.expiry_index import ExpiryIndex
 from ..expiry.lease_index import LeaseIndexes
-from . import adopted, lease_parents
+from . import adopted, lease_parents, mount_generations
 from .accessors import KEY_SIZE, Accessors, is_migrated_accessor
 from .adopted import MAX_TOKEN_ID_LENGTH
 from .entity_index import EntityIndex
-from .entry import GENERATION, IN_DOUBT, ROOT_PATH, ROOT_POLICY, TokenEntry, lease_id, random_id, token_key_of_lease
+from .entry import (
+    GENERATION,
+    IN_DOUBT,
+    MOUNT,
+    ROOT_PATH,
+    ROOT_POLICY,
+    TokenEntry,
+    lease_id,
+    random_id,
+    token_key_of_lease,
+)
 from .generations import FIRST, Generation, TokenGenerations
 from .last_uses import LastUses
 from .lease_parents import is_lease_parent, needs_lease_parent
@@ -303,6 +313,8 @@ class TokenStore:
         if entry.type == "batch":
             if entry.entity_id and (entry.role or not entry.parent):  # others are revoked with a session of the entity
                 await self.generations.record_batch_token(view, entry, can_write=not self._barrier.health.has("writes"))
+            if MOUNT in entry.extensions:
+                entry = await mount_generations.with_current_generation(view, entry)
             entry = entry._replace(explicit_max_ttl=0, period=0, renewable=False, internal=NOTHING)
             sealed = self._barrier.encrypt(await _batch_associated_data(view), entry.dump())
             # A batch token needs no commit, so a request from before a lockdown could get one of the new generation.
@@ -333,8 +345,8 @@ class TokenStore:
         """
         if not needs_lease_parent(token):
             return token.key or token.parent
-        generation = (await self.generations.get(view, token.namespace, token.entity_id)).number
-        lease_parent = lease_parents.own_lease_parent(token, generation)
+        generation = await self.generations.get(view, token.namespace, token.entity_id) if token.entity_id else FIRST
+        lease_parent = lease_parents.own_lease_parent(token, generation.number)
         if await self.for_revocation(view, lease_parent.key) is None:
             self._add(view, lease_parent, token_namespace_prefix(lease_parent.key))
         return lease_parent.key
@@ -499,6 +511,8 @@ class TokenStore:
         if entry is None or entry.namespace != namespace:
             return None
         check_known(entry.extensions)
+        if MOUNT in entry.extensions and await mount_generations.is_revoked(view, entry):
+            return None
         has_parent = not entry.parent or self._if_valid(await self.by_key(view, entry.parent)) is not None
         hash_ = self.hash(text) if entry.entity_id else ""
         if is_lease_parent(entry.parent):  # release 0.4.0 has issued the token

@@ -5,6 +5,7 @@ A login never becomes easier without proof or permission, so ``change_factors`` 
 - ``as_administrator``: the caller may administer the user's MFA.
 - ``Proofs.owner`` and ``Proofs.confirm_registration``: the user proves a current factor, from a direct login.
 - ``Requirements.release_entity``: the factors disappear with their entity.
+- ``remove_passkeys_without_2fa``: no login needs the passkeys, and the user's password is being replaced.
 - ``Enrollments.authorize``: a user without a second factor sets one up, during a login or through an invitation.
 """
 
@@ -85,6 +86,20 @@ async def remove_factors(
         identity.mfa.secrets(method_id).delete(view, entity_id)
     if passkeys:
         identity.passkeys.replace_passkeys(view, entity_id, ())
+
+
+async def remove_passkeys_without_2fa(
+    identity: IdentityStore, two_factor: TwoFactor, req: CoreRequest, entity_id: str, mounts: Collection[str] | None
+) -> None:
+    """Remove the passkeys that were added through these auth mounts (None: any), unless the user has 2FA.
+
+    Anyone who knew the password could have added one, which would become a second factor when the user turns on 2FA.
+    With 2FA, they stay, because replacing the password must not get around it. Raises StorageDamaged.
+    """
+    passkeys = await identity.passkeys_of(req, entity_id)
+    if passkeys and not (await two_factor.status(req, await identity.profile_of(req, entity_id))).enabled:
+        kept = tuple(passkey for passkey in passkeys if mounts is not None and passkey.mount_accessor not in mounts)
+        identity.passkeys.replace_passkeys(identity.view(req), entity_id, kept)
 
 
 async def as_administrator(req: CoreRequest, change: Change) -> None:

@@ -11,6 +11,7 @@ from ...access.expiry.expiry_index import entry_key
 from ...access.expiry.lease_index import escape, unescape
 from ...access.leases.revocations import PREFIX_LEASES_KIND
 from ...access.requests.wrapping import WRAPPING_POLICY
+from ...access.tokens import mount_generations
 from ...access.tokens.entry import ROOT_PATH, TokenEntry
 from ...access.tokens.generations import FIRST, cleanup_key
 from ...access.tokens.join_tokens import ISSUER_PREFIX, JOIN_TOKEN_PREFIX
@@ -20,6 +21,7 @@ from ...mounts.layout import Namespace, token_namespace_prefix
 
 TOKEN_KEY = re.compile(r"namespaces/([^/]+)/sys/token/id/([^/]+)")
 _GENERATION_KEY = re.compile(r"(namespaces/[^/]+/)sys/token/generation/([^/]+)")
+_MOUNT_GENERATION_KEY = re.compile(rf"namespaces/[^/]+/{mount_generations.FOLDER}")
 _JOIN_CODES_KEY = re.compile(r"namespaces/[^/]+/identity/issued-join-codes/")
 _OTHER_TOKEN_KEY = re.compile(
     r"core/raft/join-token/|namespaces/[^/]+/(sys/token/batch-keys|identity/(refresh-grant|invitation)/)"
@@ -44,6 +46,8 @@ async def revoke_lost_token(storage: View, stored: ReadView, key: str, now: floa
         storage.delete(key)
     elif key == BATCH_GENERATION_KEY:
         storage.put(key, new_batch_generation())
+    elif _MOUNT_GENERATION_KEY.match(key):
+        storage.put(key, mount_generations.new_generation())
     elif match := _GENERATION_KEY.fullmatch(key):
         storage.put(key, FIRST.next(now).dump())
         storage.put(cleanup_key(match[1], match[2]), b"")

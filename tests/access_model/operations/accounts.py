@@ -60,6 +60,15 @@ def delete_account(step):
         _set_password(step, account, None)
         account.exists = False
         account.deletions += 1
+        world, entity = step.world, step.world.directory.entity_of(account)
+        world.ledger.end("sessions", account, spare=step.caller)
+        alias = {"alias_name": account.username, "alias_mount_accessor": account.mount.accessor}
+        if entity and not world.client.send(world.client.root_token, "update", "identity/lookup/entity", **alias).data:
+            if account.difficulty == 2:
+                step.violate(3, "deleting an account releases the name of a user with a second factor", account.path)
+            world.ledger.end("alias", account)
+            account.former_entities.add(entity)
+            account.last_entity, account.difficulty = entity, 0  # A user who gets this name is a new one.
 
 
 def toggle_token_policy(step):
@@ -81,6 +90,17 @@ def change_password(step):
         for each in (account, *(logins.lost_accounts(step.world, entity) if entity else ())):
             if each.mount is account.mount:
                 step.world.ledger.end("sessions", each, spare=caller)
+        _note_replaced_password(step, account, entity)
+
+
+def _note_replaced_password(step, account, entity):
+    """No passkey replaces the password any more. Only a user with a second factor must keep their passkeys."""
+    world = step.world
+    for login in world.ledger.live("passkey login").values():
+        if login.secret[1] is account:
+            world.ledger.finish(login)
+    if entity not in world.directory.two_factor:
+        world.ledger.release_factors(entity, "passkey")
 
 
 def _note_invitation(step, account, entity, invitation):
@@ -133,6 +153,7 @@ def reset_password(step):
         ledger.end("invitations", entity)
         logins.end_webhooks(step.world, entity)
         ledger.end("password", account, spare=step.caller)  # even if the password is the same as before
+        _note_replaced_password(step, account, entity)
         if remove_passkeys and may_administer_mfa(step.caller):
             ledger.release_factors(entity, "passkey")
             logins.allow_easier(step.world, step.world.accounts_of(entity))

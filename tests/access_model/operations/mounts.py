@@ -68,6 +68,9 @@ def disable_auth(step):
     if step.take_away("", "delete", f"sys/{mount.path[:-1]}"):
         _note_disabled(step, mount)
         step.world.ledger.end("mount", mount)
+        for token in step.world.ledger.live("token").values():  # What a batch token has obtained does not end with it.
+            if ("batch logins", mount) in token.sources and token is not step.caller:
+                token.ended_by = step.operation
 
 
 def restore_auth(step):

@@ -159,14 +159,31 @@ def test_enabling_2fa_and_resetting_a_password_offer_to_remove_passkeys(caveau, 
             "entity_id"
         ]
         user.auth.userpass.login(name, "p")
-        credential = Authenticator().create(user.write(f"{own}/options", password="p")["data"])
+        device = Authenticator()
+        credential = device.create(user.write(f"{own}/options", password="p")["data"])
         user.write(f"{own}/add", name="Old laptop", credential=credential)
+        if command == "user":  # Without 2FA, a reset removes the passkeys anyway.
+            user.write(f"{own}/require", current_passkey=device.sign(user.write_data(f"{own}/challenge")["data"]))
         monkeypatch.setenv("VAULT_TOKEN", user.token if command == "mfa" else root.token)
         arguments = ("enable", *flags) if command == "mfa" else ("reset-password", *flags, name)
         result = caveau(command, *arguments, typed=answer)
         assert result.code == 0
         assert result.err.count("Old laptop") == (0 if flags else 1)
         assert root.read(f"identity/mfa/status/{entity_id}")["data"].get("passkeys", 0) == remaining
+
+
+@pytest.mark.parametrize("keeps", [False, True])
+def test_changing_a_password_says_that_it_removes_passkeys(caveau, root, phone, monkeypatch, keeps):
+    root.write("identity/passkey/config", origins=[ORIGIN])
+    name, user, own = f"eve{keeps:d}", hvac.Client(url=root.url), "identity/mfa/self/passkeys"
+    root.write_data("identity/user", data={"name": name, "password": "p", "mount": "userpass"})
+    user.auth.userpass.login(name, "p")
+    user.write(f"{own}/add", credential=Authenticator().create(user.write(f"{own}/options", password="p")["data"]))
+    monkeypatch.setenv("VAULT_TOKEN", user.token)
+    result = caveau("user", "change-password", *["-keep-sessions"] * keeps, stdin="p\nnew\n")
+    assert result.code == 0
+    assert ("removes your passkeys" in result.err) != keeps
+    assert len(user.read(own)["data"]["passkeys"]) == keeps
 
 
 def _password_or(respond, prompt):

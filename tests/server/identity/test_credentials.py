@@ -164,6 +164,19 @@ class User:
     async def passkey(self):
         return [partial(self.server.passkey_login, await self.server.add_passkey(token=self.session))]
 
+    async def passkey_without_2fa(self):
+        await self.server.add_passkey(token=self.session)
+
+        async def use():
+            tenant = self.server.tenant
+            entity = await tenant.identity.resolve(tenant.store, self.id)
+            return (
+                bool(entity)
+                and "existing_passkeys" in (await self.server.call("read", f"identity/mfa/status/{entity.id}")).data
+            )
+
+        return [use]
+
     async def second_factor(self):
         # This user also has an account on a mount that no event concerns, and logs in there afterwards.
         server = self.server
@@ -220,6 +233,7 @@ OBTAIN = {
     "Unused join code that the user issued": User.join_code,
     "Unused Raft join token that the user issued": User.raft_join_token,
     "Passkey in place of a password": User.passkey,
+    "Passkey of a user without 2FA, as a future second factor": User.passkey_without_2fa,
     "Second factor: TOTP key, recovery code or passkey": User.second_factor,
     "Webhook": User.webhook,
     "ID token or identity token": User.id_token,
@@ -266,6 +280,7 @@ FOR_EACH_USER = {
     Event.PASSWORD_RESET: lambda u: u.admin(f"{ENTITY}{u.id}/reset-password", mount="userpass"),
     Event.LOST_PHONE: lambda u: u.admin(f"{ENTITY}{u.id}/lost-phone"),
     Event.PASSWORD_OVERWRITTEN: lambda u: u.admin(f"auth/userpass/users/{u.name}", password="new"),
+    Event.ACCOUNT_DELETED: lambda u: u.server.call("delete", f"auth/userpass/users/{u.name}"),
     Event.ALIAS_REMOVED: lambda u: u.admin(f"identity/entity-alias/id/{u.alias}", name=f"{u.name}-renamed"),
     Event.DISABLED: lambda u: u.admin(ENTITY + u.id, disabled=True),
     Event.MERGED: merge,
@@ -371,7 +386,7 @@ async def test_an_event_revokes_what_the_table_says(server, tmp_path, event, und
 @pytest.mark.parametrize(
     ("event", "cause"),
     [
-        (Event.PASSWORD_OVERWRITTEN, recreate_account),
+        (Event.ACCOUNT_DELETED, recreate_account),
         (Event.ALIAS_REMOVED, move_alias_and_back),
         (Event.ALIAS_REMOVED, recreate_alias),
     ],
@@ -380,10 +395,6 @@ async def test_other_causes_of_an_event_revoke_the_same(server, event, cause):
     users, uses = await obtain_all(server)
     for user in users:
         await cause(user)
-    if cause is recreate_account:  # a webhook survives a new password, but not its user
-        assert not await works(uses["Webhook"][0])
-        await server.call("delete", "sys/events/webhooks/a")
-        uses["Webhook"] = await (await User(server, "new").add()).webhook()
     await check(server, uses, event, undone=True)
 
 
@@ -519,5 +530,6 @@ async def test_credentials_that_are_obtained_after_a_revocation_work(server):
     assert all([await works(use) for use in uses])
     await user.admin(ENTITY + user.id, disabled=True)
     await server.call("delete", ENTITY + user.id)
+    await server.reap()
     assert not [key for key in await server.keys_stored() if "/identity/" in key and user.id in key]
     assert not [key for key in await server.keys_stored() if "/generation/" in key and user.id in key]

@@ -148,6 +148,7 @@ async def test_a_deletion_keeps_the_alias_that_another_entity_has_taken(server, 
         await server.call("delete", f"identity/entity-alias/id/{alias['id']}")
     await server.call("delete", f"identity/entity/id/{old}")
     assert await server.login("ann") == new
+    await server.reap()
     assert not [key for key in await server.keys_stored() if old in key]
 
 

@@ -141,6 +141,7 @@ COLUMNS = {  # how to make each thing, and the words that report it
 ROWS = {
     "token revoke": lambda h: request(h, "auth/token/revoke", token=h.session),
     "lease revoke": lambda h: request(h, f"sys/leases/revoke-prefix/{h.lease_prefix}"),
+    "Deleting an account": lambda h: h.server.call("delete", "auth/userpass/users/bob"),
     "auth disable": lambda h: h.server.call("delete", "sys/auth/userpass"),
     "user revoke-sessions -all": lambda h: request(h, f"{ENTITY}{h.id}/sessions/revoke", all=True),
     "user reset-password": lambda h: request(h, f"{ENTITY}{h.id}/reset-password", mount="userpass"),

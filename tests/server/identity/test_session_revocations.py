@@ -240,6 +240,7 @@ async def test_a_merge_during_the_cleanup_revives_nothing(server):
     await server.reap()
     assert not await is_revoking(server)
     await server.call("delete", ENTITY + target)
+    await server.reap()
     assert not await stored(server, "token/generation/")
 
 

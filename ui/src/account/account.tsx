@@ -24,7 +24,7 @@ export function AccountPage(): JSX.Element {
       <QueryResult query={currentUser}>
         {([{ login, isExternal }, own]) =>
           own?.passkey_only ? null : login ? (
-            <ChangePasswordCard login={login} onChanged={reload} />
+            <ChangePasswordCard login={login} reloadCount={reloadCount} onChanged={reload} />
           ) : isExternal ? (
             <Card title="Password">
               <p>

@@ -4,6 +4,7 @@ import { encodePath, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
 import { Checkbox } from "../components/checkbox";
+import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { NewPasswordField } from "../components/new-password-field";
@@ -11,19 +12,30 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
+import { fetchOwnPasskeys } from "../passkeys/api";
+import { AddPasskey } from "../passkeys/own-passkeys";
 
 interface Props {
   login: UserpassAccount;
+  /** Change it when the user's passkeys may have changed. */
+  reloadCount?: number;
   onChanged: () => void;
 }
 
 /** Renders the form with which users change their own userpass password. */
-export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
+export function ChangePasswordCard({ login, reloadCount, onChanged }: Props): JSX.Element {
   const [currentPassword, setCurrentPassword] = useState("");
   const [newPassword, setNewPassword] = useState("");
   const [revokeOthers, setRevokeOthers] = useState(true);
   const path = changePasswordPath(login);
   const may = useQuery(() => fetchCapabilities(path), []);
+  const own = useQuery(fetchOwnPasskeys, [reloadCount]).value;
+  const removesPasskeys = revokeOthers && Boolean(own?.passkeys.length);
+  const [offersPasskey, setOffersPasskey] = useState(false);
+  const handlePasskeyAdded = (): void => {
+    setOffersPasskey(false);
+    onChanged();
+  };
   const changePassword = async (): Promise<void> => {
     await post(encodePath(path), {
       password: currentPassword,
@@ -32,6 +44,7 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
     });
     setCurrentPassword("");
     setNewPassword("");
+    setOffersPasskey(removesPasskeys);
     showToast("Password changed.");
     onChanged();
   };
@@ -60,6 +73,12 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
               />
               <NewPasswordField label="New password" value={newPassword} onValueChange={setNewPassword} />
               <Checkbox label="Log out my other devices" checked={revokeOthers} onChange={setRevokeOthers} />
+              {removesPasskeys ? (
+                <p>
+                  This also removes your passkeys, because anyone who knew your password could have added one. If you
+                  have 2FA, they remain, but only as a second factor. You can add your own again afterwards.
+                </p>
+              ) : null}
             </Form>
           ) : (
             <p>
@@ -69,6 +88,14 @@ export function ChangePasswordCard({ login, onChanged }: Props): JSX.Element {
           )
         }
       </QueryResult>
+      {offersPasskey && own && !own.unavailable_reason ? (
+        <>
+          <p role="status">To log in without your password again, add your passkey again.</p>
+          <DialogButton label="Add your passkey again">
+            {(close) => <AddPasskey own={own} onChanged={handlePasskeyAdded} onClose={close} />}
+          </DialogButton>
+        </>
+      ) : null}
     </Card>
   );
 }

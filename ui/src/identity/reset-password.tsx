@@ -54,7 +54,8 @@ function ResetPasswordForm({
   const [password, setPassword] = useState("");
   const [credentials, setCredentials] = useState<NewCredentials | null>(null);
   const [removePasskeys, setRemovePasskeys] = useState(false);
-  const passkeys = useQuery(() => fetchMfaStatus(entity.id), [entity.id]).value?.existing_passkeys;
+  const status = useQuery(() => fetchMfaStatus(entity.id), [entity.id]).value;
+  const passkeys = status?.enabled ? status.existing_passkeys : undefined;
   const reset = async (): Promise<void> => {
     setCredentials({ password, user: await resetPassword(entity, alias, password, removePasskeys) });
     onSessionsRevoked();
@@ -72,6 +73,7 @@ function ResetPasswordForm({
   return (
     <Form action={reset} submitLabel="Reset and log out" onCancel={onClose}>
       <p>The old password stops working immediately, and the user is logged out on all devices.</p>
+      {status?.passkeys && !status.enabled ? <p>The user's passkeys are removed too.</p> : null}
       <UntrackedNotice />
       <InitialPasswordField value={password} onValueChange={setPassword} />
       {passkeys ? <PasskeyRemoval passkeys={passkeys} checked={removePasskeys} onChange={setRemovePasskeys} /> : null}

@@ -76,7 +76,7 @@ export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
                     <ConfirmButton
                       label="Delete"
                       icon={Trash2}
-                      question={`Delete the user ${verbatim(name)}? Tokens from earlier logins remain valid.`}
+                      question={`Delete the user ${verbatim(name)}? This also logs them out.`}
                       action={() => remove(userApiPath(mount, name)).then(users.reload)}
                     />
                   ) : null}

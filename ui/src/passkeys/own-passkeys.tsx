@@ -111,7 +111,7 @@ interface DialogProps {
 }
 
 /** Adds a passkey in two steps, because Safari shows only one passkey prompt for each click. */
-function AddPasskey({ own, onChanged, onClose }: DialogProps): JSX.Element {
+export function AddPasskey({ own, onChanged, onClose }: DialogProps): JSX.Element {
   const [options, setOptions] = useState<CreationOptions | null>(null);
   if (!options) {
     const prepare = async (proof: Data): Promise<void> =>

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.heavy
 GENERATE = "identity/mfa/method/totp/generate"
 SERVER = Path(caveau.__file__).parent / "server"
 WRITERS = {
-    "identity/mfa/changes.py": {"change_factors", "remove_factors", "close"},
+    "identity/mfa/changes.py": {"change_factors", "remove_factors", "remove_passkeys_without_2fa", "close"},
     # These own the storage keys, or record that a factor was used.
     "identity/mfa_records.py": {"__init__", "secrets", "key", "held_by"},
     "identity/mfa/factors.py": {"mark_used"},

@@ -306,7 +306,9 @@ async def test_a_refresh_token_that_an_earlier_release_gave_to_a_child_token_is_
 async def test_the_remaining_session_of_a_deleted_account_gets_no_refresh_token(ann, action):
     alias = (await ann.server.read(f"entity/id/{ann.id}"))["aliases"][0]["id"]
     ((operation, path, _),) = REVOCATIONS[action]
-    await ann.server.call(operation, path.format(alias=alias))
+    await ann.server.policy("self", 'path "*" { capabilities = ["delete"] }')
+    await ann.server.call("update", f"identity/entity/id/{ann.id}", {"policies": "self"})
+    await ann.server.call(operation, path.format(alias=alias), token=ann.ada)
     tokens = await ann.tokens()
     assert "id_token" in tokens
     assert "refresh_token" not in tokens
@@ -348,6 +350,15 @@ async def log_in_with(server, prepare):
     return path, (await server.call("update", login, body, "")).auth["client_token"]
 
 
+async def delete_own_account(server, path, session):
+    """Only the session that deletes a user or an AppRole outlives it."""
+    await server.policy("self", f'path "{path}" {{ capabilities = ["delete"] }}')
+    await server.call(
+        "update", f"identity/entity/id/{(await server.lookup(session))['entity_id']}", {"policies": "self"}
+    )
+    await server.call("delete", path, token=session)
+
+
 @pytest.mark.parametrize(("method", "prepare"), LOGINS)
 async def test_a_refresh_token_does_not_outlive_its_user_or_role(app, method, prepare):
     await app.server.call("update", "sys/auth/method", {"type": method})
@@ -356,7 +367,7 @@ async def test_a_refresh_token_does_not_outlive_its_user_or_role(app, method, pr
     await prepare(app.server)  # an update revokes nothing
     await app.server.call("update", "auth/token/renew-self", token=session)
     tokens = await app.refresh(tokens)
-    await app.server.call("delete", path)
+    await delete_own_account(app.server, path, session)
     assert (await app.userinfo(tokens["access_token"])).status == 401  # before a refresh notices the deletion
     assert await is_revoked(app, tokens)
     assert (await app.tokens(token=session)).keys() & {"id_token", "refresh_token"} == {"id_token"}
@@ -367,7 +378,7 @@ async def test_a_recreated_account_does_not_extend_the_sessions_of_the_deleted_o
     await app.server.call("update", "sys/auth/method", {"type": method})
     path, old = await log_in_with(app.server, prepare)
     tokens = await app.tokens(token=old)
-    await app.server.call("delete", path)
+    await delete_own_account(app.server, path, old)
     _, new = await log_in_with(app.server, prepare)
     assert (await app.userinfo(tokens["access_token"])).status == 401
     assert await is_revoked(app, tokens)

@@ -130,13 +130,14 @@ async def test_turning_on_2fa_with_a_passkey_can_remove_the_others(server, remov
 
 async def test_a_password_reset_shows_the_passkeys_and_can_remove_them(server):
     device, path = await server.add_passkey(), f"identity/entity/id/{server.ann}/reset-password"
+    await server.require_passkey(device)
     before = (await server.call("read", f"identity/mfa/status/{server.ann}")).data["existing_passkeys"]
     assert (await server.post(path, server.root, password=PASSWORD))["existing_passkeys"] == before
     assert [passkey["id"] for passkey in before] == [device.id]
     with pytest.raises(InvalidRequest, match="invalid passkey"):  # although the password is the same
         await server.passkey_login(device)
     assert "existing_passkeys" not in await server.post(path, server.root, password=PASSWORD, remove_passkeys=True)
-    assert await server.passkeys(await log_in(server, "ann")) == []
+    assert "existing_passkeys" not in (await server.call("read", f"identity/mfa/status/{server.ann}")).data
 
 
 async def test_passkeys_and_their_names_are_bounded(server, monkeypatch):

@@ -41,6 +41,7 @@ async def test_a_reset_also_unbinds_the_passkeys_of_the_users_other_accounts(ser
 @pytest.mark.parametrize(("action", "data"), [("reset-password", {"remove_passkeys": True}), ("lost-phone", {})])
 async def test_removing_passkeys_needs_the_permission(server, desk, action, data):
     device = await server.add_passkey()
+    await server.require_passkey(device)
     with pytest.raises(PermissionDenied, match="admin-destroy"):
         await server.post(f"identity/entity/id/{server.ann}/{action}", desk, **data)
     assert (await server.passkey_login(device))["client_token"]

@@ -141,16 +141,13 @@ async def test_for_a_recreated_user_the_old_passkey_is_only_a_second_factor(serv
     await server.call("delete", "auth/userpass/users/ann")
     await server.call("update", "auth/userpass/users/ann", {"password": PASSWORD})
     await assert_rejected(server.passkey_login(device))
-    assert [passkey["passwordless"] for passkey in await server.passkeys()] == [False]
+    assert [passkey["passwordless"] for passkey in await server.passkeys(await log_in(server, "ann"))] == [False]
 
 
 @pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])
-async def test_only_a_new_password_from_an_administrator_unbinds_passkeys(server, path):
+async def test_overwriting_a_password_unbinds_passkeys_only_if_it_differs(server, path):
     device = await server.add_passkey()
     await server.call("update", path, {"password": PASSWORD})
-    await server.call(
-        "update", "auth/userpass/users/ann/change-password", {"password": PASSWORD, "new_password": "mine"}
-    )
     assert (await server.passkey_login(device))["client_token"]
     await server.call("update", path, {"password": "reset"})
     await assert_rejected(server.passkey_login(device))
