@@ -5,7 +5,6 @@ glibc does that automatically only at the end of the heap, so one block that is 
 
 from __future__ import annotations
 
-import asyncio
 import ctypes
 import mmap
 from pathlib import Path
@@ -14,7 +13,6 @@ from .swap import is_memory_locked
 
 _MIN_GROWTH_BYTES = 16 << 20  # less is not worth the time
 _BLOCK_BYTES = 96 << 10  # below the size from which malloc uses mmap
-_BLOCKS_PER_STEP = 64
 _MADV_DONTNEED_LOCKED = 24  # since Linux 5.18
 
 
@@ -36,14 +34,17 @@ class HeapTrimmer:
             libc.mallinfo2.restype = _Mallinfo
             libc.malloc.restype = libc.sbrk.restype = ctypes.c_size_t
 
-    async def trim(self) -> None:
-        """Release the free memory if it has grown since the last time. Call this periodically. Raises OSError."""
+    def trim(self) -> None:
+        """Release the free memory if it has grown since the last time. Call this periodically. Raises OSError.
+
+        It does not yield, because memory that is freed meanwhile would count as impossible to release.
+        """
         if not self._is_supported:
             return
         unused_bytes = self._unused_bytes()
         if unused_bytes > self._least_unused_bytes + _MIN_GROWTH_BYTES:
             if is_memory_locked():
-                await self._release_locked_pages()
+                self._release_locked_pages()
             self._libc.malloc_trim(0)
             self._least_unused_bytes = self._unused_bytes()
         else:
@@ -55,7 +56,7 @@ class HeapTrimmer:
         heap: _Mallinfo = self._libc.mallinfo2()
         return int((resident_pages - file_pages) * mmap.PAGESIZE - heap.uordblks - heap.hblkhd)
 
-    async def _release_locked_pages(self) -> None:
+    def _release_locked_pages(self) -> None:
         """Allocate the free parts of the main thread's heap, discard their pages, and free them again.
 
         ``malloc_trim`` cannot discard locked pages. Unlocking for it would expose the keys to swap just when memory is
@@ -64,7 +65,7 @@ class HeapTrimmer:
         libc, heap_end = self._libc, self._libc.sbrk(ctypes.c_ssize_t(0))
         blocks: list[int] = []
         try:
-            for number in range(libc.mallinfo2().fordblks // _BLOCK_BYTES):
+            for _ in range(libc.mallinfo2().fordblks // _BLOCK_BYTES):
                 if not (block := libc.malloc(ctypes.c_size_t(_BLOCK_BYTES))):
                     break
                 blocks.append(block)
@@ -73,8 +74,6 @@ class HeapTrimmer:
                 failed = libc.madvise(ctypes.c_size_t(start), ctypes.c_size_t(length), _MADV_DONTNEED_LOCKED)
                 if failed or libc.sbrk(ctypes.c_ssize_t(0)) > heap_end:  # an old kernel, or no free part is left
                     break
-                if not number % _BLOCKS_PER_STEP:
-                    await asyncio.sleep(0)
         finally:
             for block in blocks:
                 libc.free(ctypes.c_size_t(block))

@@ -38,7 +38,7 @@ class MemoryUpkeep:
         elif not self._core.problems.of_kind("swap"):
             self._core.problems.report("swap", "", _SWAP_CAUSE)
 
-    async def tidy(self) -> None:
+    def tidy(self) -> None:
         """Tune garbage collection, trim the caches, and return free memory to the system."""
         memory.tune_gc(self._core.namespaces)
         drop_idle_entries(self._core.clock.monotonic())
@@ -46,4 +46,4 @@ class MemoryUpkeep:
             from ...framework.host.heap import HeapTrimmer  # slow to import
 
             self._trimmer = self._trimmer or HeapTrimmer()
-            await self._trimmer.trim()
+            self._trimmer.trim()

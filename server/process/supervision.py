@@ -50,6 +50,6 @@ async def roll_metrics_periodically(core: Core) -> None:
             upkeep.check_swap()
             await asyncio.sleep(INTERVAL - core.clock.time() % INTERVAL)
             core.metrics.end_interval(core.clock.time())
-            await upkeep.tidy()
+            upkeep.tidy()
             if not interval:  # not earlier, because it would delay the start
                 await memory.limit_free_memory()

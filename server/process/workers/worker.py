@@ -191,7 +191,7 @@ async def _report_metrics(core: Core, upstream: Upstream) -> None:
         await asyncio.sleep(1)
         if second % INTERVAL == 0:
             protect_from_swap(core.config)  # the main process reports a failure
-            await upkeep.tidy()
+            upkeep.tidy()
         core.metrics.end_interval(core.clock.time())
         timings = [
             [

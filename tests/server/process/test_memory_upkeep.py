@@ -125,7 +125,7 @@ def test_only_swap_that_can_reach_a_disk_needs_locking(files, is_exposed, tmp_pa
 
 
 FREE_BUFFERS = """
-import asyncio, sys, psutil
+import sys, psutil
 from caveau.framework.host import heap, swap
 
 assert sys.argv[1] == "unlocked" or swap.lock_memory()
@@ -133,7 +133,7 @@ before = psutil.Process().memory_info().rss
 buffers = [bytes([number % 251]) * 50_000 for number in range(2000)]
 kept = {number: buffers[number] for number in range(99, 2000, 100)}
 del buffers
-asyncio.run(heap.HeapTrimmer().trim())
+heap.HeapTrimmer().trim()
 assert all(buffer == bytes([number % 251]) * 50_000 for number, buffer in kept.items())
 print(psutil.Process().memory_info().rss - before)
 """
