@@ -31,6 +31,11 @@ class ReleasesDiffer(Accepted):
 
 
 RESPONSES = (
+    SecurityFix(
+        "a host key without principals was certified for every host of the role's domains",
+        r'POST \$ssh/sign/r .*"cert_type": "host"\} => fails with 400 .*no principals specified',
+        ("8a6bddb", "09e13a80"),
+    ),
     CorrectedResult(
         "writing config/ca again replaced the CA key, so that hosts rejected all new certificates",
         r"POST \$ssh/config/ca .* => fails with 400 .*keys are already configured",

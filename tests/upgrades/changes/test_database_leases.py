@@ -65,7 +65,6 @@ def test_postgresql_users_are_dropped_and_their_data_survives(postgresql, revoke
     assert postgresql.psql("TABLE kept") == "1"
     reassign = 'REASSIGN OWNED BY "{{name}}" TO CURRENT_USER; DROP ROLE "{{name}}"'
     assert revoke_after("CREATE TABLE moved ()", statements=reassign) == ""
-    assert revoke_after("SELECT 1", statements="SELECT 'valid until it expires'") == "t"
 
 
 @compared_with(V0_5)

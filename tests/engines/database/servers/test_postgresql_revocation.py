@@ -279,3 +279,13 @@ async def test_objects_can_be_reassigned_and_found_as_in_the_upgrade_guide(shop)
     assert not await user.exists()
     rows = await shop.sql(search.replace("shop_root", shop.root).replace(";", ""))
     assert {name for _, name in rows} == {"report", "runs_as()"}
+
+
+async def test_only_an_expiry_lets_statements_keep_the_login(shop):
+    revoked, expired = [await issue(shop, revocation_statements="SELECT 'kept'") for _ in range(2)]
+    session = await revoked.connect()
+    await revoked.revoke()
+    await assert_locked_out(revoked, session)
+    shop.server.clock.advance(3601)
+    assert await shop.server.reap()
+    assert await expired.can_log_in()
