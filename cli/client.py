@@ -211,9 +211,9 @@ class Client:
                     raise ClientError(f'{method.title()} "{url}": {e}') from e
                 delay = retry_delay(attempt + 1)
             else:
-                if is_last or not (
-                    response.status in (412, 429) or (response.status >= 500 and response.status != 501)
-                ):
+                # A node that lags behind catches up, but an object that exists does not go away.
+                is_lagging = response.status == 412 and "if-none-match" not in map(str.lower, headers)
+                if is_last or not (is_lagging or response.status == 429 or 500 <= response.status != 501):
                     return response
                 delay = retry_delay(attempt + 1, response.headers.get("retry-after", ""))
             self._sleep(delay)

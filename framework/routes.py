@@ -102,6 +102,8 @@ class Declaration:
     with ``deny``.
     """
     not_in_vault: bool = False  # Vault's community edition lacks the route, so a dev server logs its use
+    checks_absence: bool = False
+    """The handler finds its object itself, and calls ``CoreRequest.forbid_replacement`` if that exists."""
 
     @property
     def removes_access(self) -> bool:

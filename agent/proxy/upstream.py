@@ -219,7 +219,9 @@ class Upstream:
                 delay = _BACKOFF.delay(attempt + 1)
             else:
                 delay = min(_BACKOFF.delay(attempt + 1, reply.headers.get("Retry-After", "")), _MAX_RETRY_AFTER_SECONDS)
-                has_done_nothing = reply.status in (412, 503) and not reply.is_outcome_unknown
+                # A node that lags behind catches up, but an object that exists does not go away.
+                is_lagging = reply.status == 412 and "if-none-match" not in map(str.lower, request_headers)
+                has_done_nothing = (is_lagging or reply.status == 503) and not reply.is_outcome_unknown
                 is_retryable = has_done_nothing or (reply.status in (500, 502, 503, 504) and method in _SAFE_METHODS)
                 if is_last or not is_retryable:
                     return reply

@@ -13,6 +13,7 @@ HEADERS = (
     "Content-Type", "X-Requested-With", "X-Vault-AWS-IAM-Server-ID", "X-Vault-MFA", "X-Vault-No-Request-Forwarding",
     "X-Vault-Wrap-Format", "X-Vault-Wrap-TTL", "X-Vault-Policy-Override", "Authorization", "X-Vault-Token",
 )  # fmt: skip
+_OWN_HEADERS = ADVICE_HEADER, COMPOSED_HEADER, "If-None-Match"  # Vault's clients compare the configured list.
 _MAX_AGE = "300"
 
 
@@ -41,6 +42,6 @@ class Cors(StoredRecord):
         """
         return {
             "Access-Control-Allow-Methods": ",".join(METHODS),
-            "Access-Control-Allow-Headers": ",".join((*HEADERS, *self.allowed_headers, ADVICE_HEADER, COMPOSED_HEADER)),
+            "Access-Control-Allow-Headers": ",".join((*HEADERS, *self.allowed_headers, *_OWN_HEADERS)),
             "Access-Control-Max-Age": _MAX_AGE,
         }

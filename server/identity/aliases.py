@@ -56,7 +56,7 @@ class AliasRoutes(RouteGroup):
     revoker: CredentialRevoker
     requirements: Requirements
 
-    @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}", restricts=True)
+    @update("entity-alias", "entity-alias/id/{id}", "alias", "alias/id/{id}", restricts=True, checks_absence=True)
     async def write_alias(self, req: CoreRequest, p: AliasParams) -> dict[str, Any] | None:
         """Create an entity alias, or update the one with the given ID, or with the given mount and name.
 
@@ -84,6 +84,7 @@ class AliasRoutes(RouteGroup):
         if owner is None or alias is None:
             forbid_revocation_quota(req.logical_request)
             return await self._create_alias(req, p, custom_metadata or {})
+        req.forbid_replacement()
         return await self._update_alias(req, p, owner, alias, custom_metadata)
 
     async def _create_alias(
@@ -168,7 +169,7 @@ class AliasRoutes(RouteGroup):
 
     # Group aliases
 
-    @update("group-alias", "group-alias/id/{id}", restricts=True)
+    @update("group-alias", "group-alias/id/{id}", restricts=True, checks_absence=True)
     async def write_group_alias(self, req: CoreRequest, p: GroupAliasParams) -> dict[str, Any]:
         """Set the alias of an external group, or update the alias with the given ID.
 
@@ -195,6 +196,8 @@ class AliasRoutes(RouteGroup):
             if target.type != EXTERNAL:
                 raise InvalidRequest("alias can't be set on an internal group")
         name_owner = await find_by_alias(self.router, view, groups, p.mount_accessor, p.name)
+        if owner or name_owner or (target and target.alias):  # A group has only one alias.
+            req.forbid_replacement()
         if (
             name_owner is not None
             and name_owner.alias is not None

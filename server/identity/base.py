@@ -155,6 +155,8 @@ async def find_update_target(
         raise InvalidRequest(f"{directory.kind} name is already in use")
     if by_id is None and by_name is None:
         forbid_revocation_quota(req.logical_request)
+    else:
+        req.forbid_replacement()
     return by_id or by_name
 
 

@@ -61,7 +61,7 @@ class EntityRoutes(RouteGroup):
     revoker: CredentialRevoker
     requirements: Requirements
 
-    @update("entity", "entity/id/{id}", "entity/name/{name:some}", revokes=True)
+    @update("entity", "entity/id/{id}", "entity/name/{name:some}", revokes=True, checks_absence=True)
     async def write_entity(self, req: CoreRequest, p: EntityParams) -> dict[str, Any] | Response:
         """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values.
 
@@ -85,7 +85,7 @@ class EntityRoutes(RouteGroup):
             return Response(status=200, warnings=warnings)
         return {"aliases": None, "id": entity.id, "name": entity.name}
 
-    @update("persona", "persona/id/{id}")
+    @update("persona", "persona/id/{id}", checks_absence=True)
     async def write_persona(self, req: CoreRequest, p: PersonaParams) -> dict[str, Any] | Response:
         """Create or update an entity. This is the legacy name of the entity endpoint.
 

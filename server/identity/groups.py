@@ -56,7 +56,7 @@ class GroupRoutes(RouteGroup):
     identity: IdentityStore
     requirements: Requirements
 
-    @update("group", "group/id/{id}", "group/name/{name:some}", restricts=True)
+    @update("group", "group/id/{id}", "group/name/{name:some}", restricts=True, checks_absence=True)
     async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
         """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = self.identity.groups, self.identity.view(req), self.clock.time()

@@ -103,7 +103,7 @@ class MachineRoutes(MachineGroup):
     wrapping: Wrapping
     machine_reports: MachineReports
 
-    @update("machine", not_in_vault=True)
+    @update("machine", not_in_vault=True, checks_absence=True)
     async def create_machine(self, req: CoreRequest, p: NewMachineParams) -> Response:
         """Create an AppRole and the entity machine-NAME with its grants, and return a join code for the host.
 
@@ -132,6 +132,7 @@ class MachineRoutes(MachineGroup):
         ):
             with suppress(NotFound):
                 await subrequests.send("read", path)
+                req.forbid_replacement()
                 raise InvalidRequest(problem)
 
         binding = service_accounts.role_settings(p.service_account) if p.service_account else {}

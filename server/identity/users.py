@@ -72,7 +72,7 @@ class UserRoutes(RouteGroup):
     self_service: SelfService
     unlock: Callable[[str, str], Awaitable[None]]  # takes a mount accessor and a username
 
-    @update("user", not_in_vault=True)
+    @update("user", not_in_vault=True, checks_absence=True)
     async def create_user(self, req: CoreRequest, p: NewUserParams) -> dict[str, Any]:
         """Create a userpass user with an entity, an alias, permissions for their own account, and an invitation.
 
@@ -90,8 +90,10 @@ class UserRoutes(RouteGroup):
         mount = _choose_mount([mount for mount in self.router if mount.entry.type == "userpass"], p.mount)
         subrequests, username = Subrequests(req), p.name.lower()
         if await _read(subrequests, f"{mount.point}users/{username}") is not None:
+            req.forbid_replacement()
             raise InvalidRequest(f"a user named {username} already exists at {mount.point}")
         if await _read(subrequests, f"identity/entity/name/{p.name}") is not None:
+            req.forbid_replacement()
             raise InvalidRequest(f"an entity named {p.name} already exists")
 
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
@@ -103,6 +105,7 @@ class UserRoutes(RouteGroup):
         entity_id: str = entity.data["id"]
         # Writing the alias would move it away from its current entity, together with that entity's logins.
         if await self.identity.entities.by_alias(self.identity.view(req), mount.entry.accessor, username) is not None:
+            req.forbid_replacement()
             raise InvalidRequest(f"another entity still has the alias {username} at {mount.point}; offboard it first")
         alias = {"name": username, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
         await subrequests.send("update", "identity/entity-alias", alias)

@@ -80,6 +80,7 @@ def may_replace(call: Call, error: DamagedEntry) -> bool:
         and call.needs_token
         and call.mount.engine.replaces_damaged_entries
         and request.parent is None
+        and not request.only_creates
         and not (route.op == "update" and _IDENTITY_BY_ID.match(error.key))
         and "cas" not in request.data  # the current version is unknown
         and unquote(error.key.rpartition("/")[2]).lower() == request.path.rpartition("/")[2].lower()

@@ -70,6 +70,7 @@ from .completion import complete_response
 from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
 from .help import is_public, serve_help
+from .preconditions import check_absence
 from .references import missing_policies
 from .resolution import resolve_request, validate_path
 from .token_uses import TokenUses
@@ -281,6 +282,8 @@ class Pipeline:
             started_at = perf_counter()  # and they exclude the audit devices
 
         # 9. Engine
+        if call.request.only_creates:
+            await check_absence(req, call)
         result = await self._call_engine(req, call, params, started_at)
         if call.route.op == "delete" and isinstance(view, Transaction):
             await view.check_deletions()

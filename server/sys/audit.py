@@ -68,7 +68,7 @@ class AuditRoutes(RouteGroup):
         devices = self.audit.devices
         return Response(data={path: device.entry.to_api() for path, device in devices.items()}, flat=True)
 
-    @update("audit/{path:some}", sudo=True, writes=False, external=True)
+    @update("audit/{path:some}", sudo=True, writes=False, external=True, checks_absence=True)
     async def enable_audit_device(self, req: CoreRequest, p: EnableDevice) -> Response | None:
         """Enable an audit device. A test entry is written to it first."""
         if not self.config().unsafe_allow_api_audit_creation:
@@ -80,6 +80,8 @@ class AuditRoutes(RouteGroup):
         options = {name: strip_pasted(text) if name in pasted else text for name, text in p.options.items()}
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, options)
         broker = self.audit
+        if entry.path in broker.devices:
+            req.forbid_replacement()
         warnings: list[str] = []
         if entry.file not in ("", "stdout") and not entry.file.startswith("/"):
             warnings.append(Advice("file_path is relative to the server's working directory, and ~ is not expanded."))

@@ -120,8 +120,8 @@ class MountRoutes(RouteGroup):
             raise InvalidRequest(f"No {label} at {p.path}/")
         return Response(data=mount.without_engine().describe(), flat=True)
 
-    @update("mounts/{path:some}", in_namespaces=True)
-    @update("auth/{path:some}", sudo=True, in_namespaces=True)
+    @update("mounts/{path:some}", in_namespaces=True, checks_absence=True)
+    @update("auth/{path:some}", sudo=True, in_namespaces=True, checks_absence=True)
     async def enable_mount(self, req: CoreRequest, p: EnableParams) -> Response | None:
         """Mount a secrets engine or an auth method at a path."""
         is_auth = _table_and_point(req, p)[0] == "auth"
@@ -133,6 +133,8 @@ class MountRoutes(RouteGroup):
         path = clean_path(p.path)
         if not is_auth and path.startswith(PROTECTED_PREFIXES):
             raise InvalidRequest(f'cannot mount "{path}"')
+        if await self.mounts.find_conflict(root_view(req), f"auth/{path}" if is_auth else path):
+            req.forbid_replacement()
         if type_ in SYSTEM_TYPES:
             if is_auth:
                 raise InvalidRequest(f"{type_} credential backend cannot be instantiated")

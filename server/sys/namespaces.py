@@ -73,7 +73,7 @@ class NamespaceRoutes(RouteGroup):
         """Show a namespace."""
         return _format_namespace(existing(self._find_child(req, p.path)))
 
-    @update("namespaces/{path:some}", in_namespaces=True, not_in_vault=True)
+    @update("namespaces/{path:some}", in_namespaces=True, not_in_vault=True, checks_absence=True)
     @measured("namespace.modify_namespace")
     async def write_namespace(self, req: CoreRequest, p: NamespaceParams) -> dict[str, Any]:
         """Create a namespace, or set the custom metadata of an existing one."""
@@ -84,7 +84,11 @@ class NamespaceRoutes(RouteGroup):
         if child is None:
             name = _validate_name(req, p.path)
             parent = await namespaces.tenant(req.namespace)
-            return _format_namespace(await namespaces.create(root_view(req), parent, name, metadata, str(uuid.uuid4())))
+            created = await namespaces.create(root_view(req), parent, name, metadata, own_uuid := str(uuid.uuid4()))
+            if created.uuid != own_uuid:  # A concurrent request has created it.
+                req.forbid_replacement()
+            return _format_namespace(created)
+        req.forbid_replacement()
         return _format_namespace(await namespaces.tree.update(root_view(req), child, custom_metadata=metadata))
 
     @patch("namespaces/{path:some}", in_namespaces=True, not_in_vault=True)

@@ -124,7 +124,7 @@ class QuotaRoutes(RouteGroup):
         """Read a rate limit quota."""
         return _format_quota(existing(self.quotas().rates.get(p.name)))
 
-    @update("quotas/rate-limit/{name}")
+    @update("quotas/rate-limit/{name}", checks_absence=True)
     async def write_rate_limit(self, req: CoreRequest, p: RateLimitParams) -> None:
         """Create or replace a rate limit quota, which limits the number of requests per client and interval."""
         quota = RateLimit.given(p)
@@ -141,7 +141,7 @@ class QuotaRoutes(RouteGroup):
             await self.namespaces.tenant(self.namespaces.tree.find(quota.namespace, "")[0])
         return _format_quota(quota) | {"counter": await self.namespaces.count_leases(quota, quota.suffix)}
 
-    @update("quotas/lease-count/{name}", not_in_vault=True)
+    @update("quotas/lease-count/{name}", not_in_vault=True, checks_absence=True)
     async def write_lease_count(self, req: CoreRequest, p: LeaseCountParams) -> None:
         """Create or replace a lease count quota, which limits the number of concurrent leases and tokens."""
         await self._put_quota(req, LeaseCount.given(p), p)
@@ -151,6 +151,8 @@ class QuotaRoutes(RouteGroup):
         has the same scope.
         """
         quota = await self._resolve_scope(req, quota, p)
+        if req.logical_request.only_creates and await root_view(req).get(quota.key):
+            req.forbid_replacement()
         await _claim_scope(root_view(req), self.quotas(), quota)
         root_view(req).put(quota.key, quota.dump())
         req.on_commit(lambda: self.quotas().put(quota))

@@ -83,6 +83,15 @@ async def test_a_request_that_times_out_is_not_retried() -> None:
         assert len(server.requests) == 1
 
 
+@pytest.mark.parametrize(("headers", "attempts"), [({}, 2), ({"If-None-Match": "*"}, 1)])
+async def test_a_412_is_retried_unless_the_object_exists(monkeypatch, headers, attempts):
+    monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))
+    failed = "HTTP/1.1 412 Precondition Failed\r\nContent-Length: 0\r\n\r\n"
+    async with serve_response(failed) as server, open_upstream(server, attempts=2) as sender:
+        assert (await sender.send("PUT", "/v1/a", headers, "", b"")).status == 412
+        assert ["If-None-Match: *" in request for request in server.requests] == [bool(headers)] * attempts
+
+
 @pytest.mark.parametrize(("method", "attempts"), [("PUT", 1), ("GET", 2)])
 async def test_only_a_read_is_retried_after_an_unknown_outcome(monkeypatch, method, attempts):
     monkeypatch.setattr("caveau.agent.proxy.upstream._BACKOFF", Backoff(0, 0))

@@ -287,6 +287,9 @@ def test_requests_are_retried_only_if_configured(monkeypatch: pytest.MonkeyPatch
         assert len(stub.requests) == 4
     assert len(slept) == 3
     assert 1.0 <= slept[0] <= 1.5 <= 2.0 <= slept[1] <= 3.0
+    with serving(StubResponse(412, {"errors": []})) as stub, pytest.raises(APIError):
+        client(stub).with_settings(headers={"if-none-match": "*"}).write("x", {})
+    assert len(stub.requests) == 1
     with serving(StubResponse(501, {"errors": []})) as stub, pytest.raises(APIError):
         client(stub).read("x")
     assert len(stub.requests) == 1

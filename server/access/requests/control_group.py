@@ -25,7 +25,7 @@ from ..policy import Factor
 from ..policy.subject import Subject
 from ..tokens.tokens import TokenEntry, TokenStore
 from .privileged import root_view
-from .request import CoreRequest, LogicalRequest
+from .request import IF_NONE_MATCH, CoreRequest, LogicalRequest
 from .wrapping import CONTROL_POLICY, Wrapping
 
 DEFAULT_TTL = 24 * 3600
@@ -82,6 +82,7 @@ class PendingRequest(StoredRecord):
     wrap_ttl: float | None
     factors: tuple[Factor, ...]
     approvals: tuple[Approval, ...] = ()
+    if_none_match: str | None = later_field(None)
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -133,6 +134,7 @@ class ControlGroups:
             data=request.data,
             wrap_ttl=request.wrap_ttl,
             factors=required_approval.factors,
+            if_none_match=request.headers[IF_NONE_MATCH] if request.only_creates else None,
         )
         ttl = max(1, int(required_approval.ttl or DEFAULT_TTL))
         entry, info = await self._wrapping.issue_token(
@@ -245,6 +247,7 @@ class ControlGroups:
             pending.path,
             token=pending.token,
             data=pending.data,
+            headers={} if pending.if_none_match is None else {IF_NONE_MATCH: pending.if_none_match},
             wrap_ttl=req.logical_request.wrap_ttl or pending.wrap_ttl,
             remote_address=req.logical_request.remote_address,
             peer=req.logical_request.peer,

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, NamedTuple, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
 from ....framework import Request, Response, View
-from ....framework.errors import PermissionDenied
+from ....framework.errors import PermissionDenied, PreconditionFailed
 from ....framework.messages import Handler, Trial
 from ....framework.trials import wants_advice
 from ....storage.transaction import on_commit
@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from ..policy import ACL, Decision, Factor
     from .routing import Routing
 
+IF_NONE_MATCH: Final = "If-None-Match"
 T = TypeVar("T")
 AfterCommit = Callable[[], Awaitable[object]]
 
@@ -131,6 +132,11 @@ class LogicalRequest:
         return self.outcome.authorized
 
     @property
+    def only_creates(self) -> bool:
+        """Whether the request must not replace an object. A subrequest has its parent's headers, but another object."""
+        return IF_NONE_MATCH in self.headers and self.parent is None and self.op in ("update", "patch", "delete")
+
+    @property
     def requested_path(self) -> str:
         """The path as the client spelled it. Clients compare it with the ``creation_path`` of a wrapping token."""
         return self.original_path or self.path
@@ -203,6 +209,11 @@ class CoreRequest(Request):
         """A client can make its own request wait, and must not get data that was written after it lost access."""
         await waiting
         await self.authorize_again()
+
+    def forbid_replacement(self) -> None:
+        """Report that the request's object exists. Raises PreconditionFailed if the request may only create it."""
+        if self.logical_request.only_creates:
+            raise PreconditionFailed("an object with this name already exists")
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` when the request is committed, if it writes."""

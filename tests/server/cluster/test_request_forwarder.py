@@ -141,6 +141,12 @@ async def test_a_stopping_node_rejects_forwarded_requests(two, monkeypatch):
     assert "no longer the cluster leader" in response.errors[0]
 
 
+async def test_a_forwarded_creation_replaces_nothing(two):
+    for status in (200, 412):
+        response = await two.nodes[1].ask("POST", "kv-v2/data/a", {"data": {}}, headers={"if-none-match": "*"})
+        assert response.status == status
+
+
 async def test_a_standby_rejects_forwarded_requests(two):
     active, standby = two.nodes
     two.log.leader = active.engine
