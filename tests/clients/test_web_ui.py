@@ -342,9 +342,11 @@ def test_failed_request_can_be_retried(chromium, server, client):
     open_secrets(chromium, server)
     chromium.click("reached")
     until(lambda: "app" in chromium.text.split())  # The whole word, because the menu contains "applications".
-    chromium.run("window.fetch = async () => { throw new TypeError('Failed to fetch'); }")
+    chromium.run("window.online = fetch; window.fetch = async () => { throw new TypeError('Failed to fetch'); }")
     chromium.click("app")
     chromium.wait_for_text("Cannot connect to the server.")
+    # The first request after that fails too, as when a phone switches networks.
+    chromium.run("window.fetch = async () => { window.fetch = online; throw new TypeError('Failed to fetch'); }")
     chromium.click("Try again")
     chromium.wait_for_text("pin")
     chromium.run("location.hash = '#/secrets/kv/../reached/app'")  # A browser would normalize this to reached/app.

@@ -5,6 +5,7 @@ import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 import { BASE_URL } from "./base-url";
 import { explainProxyResponse, isServerError, PROXY_LOGIN_MESSAGE } from "./proxy-errors";
 import { session } from "./session";
+import { reportWarnings } from "./warnings";
 
 export type Data = Record<string, unknown>;
 
@@ -111,20 +112,21 @@ function aclOperation(method: string, path: string): string {
 /** Detect "." and ".." segments. Browsers normalize them away, so the request would reach a different path. */
 const hasDotSegments = (path: string): boolean => /(^|\/)\.\.?(\/|\?|$)/.test(path);
 
-interface RequestOptions {
+export interface RequestOptions {
   token?: string;
   namespace?: string;
   /** Preserve numbers that JavaScript would round; see `parseJson`. */
   exact?: boolean;
   /** Request response wrapping with this TTL, such as 1h. */
   wrapTtl?: string;
+  /** Fail with 412 instead of replacing an object that exists. */
+  onlyNew?: boolean;
+  /** The warnings that `ServerWarnings` must not show, because the caller shows them itself or they do not apply. */
+  hiddenWarnings?: RegExp;
 }
 
-/** The delay before the single retry after a network error. Phones drop requests when they switch networks. */
-const RETRY_DELAY_MS = 300;
-
-/** Check whether a request is safe to retry. */
-const isIdempotent = (method: string, path: string): boolean => method === "GET" || path === "sys/capabilities-self";
+/** A value for `hiddenWarnings`. */
+export const ALL_WARNINGS = /^/;
 
 /** Explain why a request got no response. A proxy's redirect to its login page looks like a network error to `fetch`. */
 async function explainNetworkError(): Promise<string> {
@@ -136,7 +138,7 @@ async function explainNetworkError(): Promise<string> {
     : "Cannot connect to the server. Check your connection and try again.";
 }
 
-/** Send a request, retrying idempotent ones once after a network error. Throws ApiError unless the status is 2xx. */
+/** Send a request once, because even a GET can generate a credential. Throws ApiError unless the status is 2xx. */
 async function send(method: string, path: string, body?: Data | Blob, options: RequestOptions = {}): Promise<Response> {
   if (hasDotSegments(path)) throw new Error("A path cannot contain “.” or “..” as a segment.");
   // Login proxies respond to a request for JSON with 401 instead of a redirect.
@@ -148,6 +150,7 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   if (method !== "GET") headers["X-Caveau-Advice"] = "true";
   headers["X-Caveau-Composed"] = "true"; // a dev server does not compare these requests with what Vault accepts
   if (options.wrapTtl) headers["X-Vault-Wrap-TTL"] = options.wrapTtl;
+  if (options.onlyNew) headers["If-None-Match"] = "*";
   const isFile = body instanceof Blob;
   const jsonContentType = method === "PATCH" ? "application/merge-patch+json" : "application/json";
   if (body) headers["Content-Type"] = isFile ? "application/octet-stream" : jsonContentType;
@@ -157,16 +160,9 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   const aclPath = decodeURIComponent(path.replace(/\?.*/, ""));
   const toApiError = (status: number, errors: string[], data: Data = {}): ApiError =>
     new ApiError(status, errors, aclOperation(method, path), aclPath, data);
-  const attempt = (): Promise<Response> => fetch(`${BASE_URL}/v1/${path}`, request);
-  const response = await attempt()
-    .catch(async (error) => {
-      if (!isIdempotent(method, path)) throw error;
-      await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));
-      return attempt();
-    })
-    .catch(async () => {
-      throw toApiError(0, [await explainNetworkError()]);
-    });
+  const response = await fetch(`${BASE_URL}/v1/${path}`, request).catch(async () => {
+    throw toApiError(0, [await explainNetworkError()]);
+  });
   if (response.ok && !response.headers.get("Content-Type")?.startsWith("text/html")) return response;
   const text = await response.text();
   if (response.ok || !isServerError(response, text)) throw toApiError(0, [explainProxyResponse(response.status)]);
@@ -192,7 +188,7 @@ const removePendingApproval = ({ accessor }: PendingApproval): void => {
 
 /** Check whether a request still lacks approvals. Unwrapping also returns 403 if an approved request is denied. */
 async function awaitsApproval({ accessor }: PendingApproval, options?: RequestOptions): Promise<boolean> {
-  const response = await nullOnClientError(send("POST", "sys/control-group/request", { accessor }, options));
+  const response = await nullOnStatus(send("POST", "sys/control-group/request", { accessor }, options), 400, 403, 404);
   return response !== null && ((await response.json()) as { data: Data | null }).data?.approved === false;
 }
 
@@ -216,8 +212,8 @@ async function unwrapIfApproved(approval: PendingApproval, options: RequestOptio
     removePendingApproval(approval);
     return null;
   }
-  // The server has stored the wrapping TTL with the request.
-  const unwrapped = { ...options, wrapTtl: undefined };
+  // The server has stored the wrapping TTL and the condition with the request.
+  const unwrapped = { ...options, wrapTtl: undefined, onlyNew: false };
   try {
     const response = await send("POST", "sys/wrapping/unwrap", { token: approval.token }, unwrapped);
     removePendingApproval(approval);
@@ -264,11 +260,14 @@ export async function executeApprovedRequest(accessor: string): Promise<string[]
   return ((text && parseJson(text, false).value.warnings) || []) as string[];
 }
 
-/** Send a request to `/v1/<path>` and parse the response. Throws ApiError, or ApprovalRequiredError as `execute` does. */
+/**
+ * Send a request to `/v1/<path>` and parse the response. `ServerWarnings` shows the warnings of any method but GET.
+ * Throws ApiError, or ApprovalRequiredError as `execute` does.
+ */
 export async function apiRequest<T = Data>(
   method: string,
   path: string,
-  body?: Data,
+  body?: Data | Blob,
   options?: RequestOptions,
 ): Promise<ApiResponse<T>> {
   const text = await (await execute(method, path, body, options)).text();
@@ -277,12 +276,18 @@ export async function apiRequest<T = Data>(
     : { value: {}, hasLossyNumbers: false };
   const wrapInfo = (value.wrap_info ?? undefined) as WrapInfo | undefined;
   const hasEnvelope = "request_id" in value;
+  const warnings = (value.warnings ?? []) as string[];
+  if (method !== "GET")
+    reportWarnings(
+      `${method} ${path}`,
+      warnings.filter((text) => !options?.hiddenWarnings?.test(text)),
+    );
   return {
     data: (hasEnvelope ? (value.data ?? {}) : value) as T,
     auth: (value.auth ?? undefined) as Data | undefined,
     leaseSeconds: value.lease_id ? Number(value.lease_duration) : undefined,
     wrapInfo,
-    warnings: (value.warnings ?? []) as string[],
+    warnings,
     hasLossyNumbers,
   };
 }
@@ -295,25 +300,40 @@ export async function downloadFile(path: string): Promise<File> {
 }
 
 export const uploadFile = async (path: string, content: Blob): Promise<void> =>
-  void (await execute("POST", path, content));
+  void (await apiRequest("POST", path, content));
 
-export const WARNINGS_EVENT = "caveau-warnings";
-
-/** POST a change, and have `ServerWarnings` show the response's warnings, except those that match `ignored`. */
-export async function save<T = Data>(path: string, body: Data, ignored?: RegExp): Promise<ApiResponse<T>> {
-  const response = await apiRequest<T>("POST", path, body);
-  const warnings = response.warnings.filter((warning) => !ignored?.test(warning));
-  globalThis.dispatchEvent?.(new CustomEvent(WARNINGS_EVENT, { detail: { [path]: warnings } }));
-  return response;
-}
+/** POST a change. Warnings that match `hiddenWarnings` are not shown. */
+export const save = <T = Data>(path: string, body: Data, hiddenWarnings?: RegExp): Promise<ApiResponse<T>> =>
+  apiRequest<T>("POST", path, body, { hiddenWarnings });
 
 export const get = async <T = Data>(path: string): Promise<T> => (await apiRequest<T>("GET", path)).data;
 export const post = async <T = Data>(path: string, body: Data = {}): Promise<T> => (await save<T>(path, body)).data;
+/** Create an object. Every "New" and "Add" uses this, because a plain POST replaces an object of the same name. */
+export const create = async <T = Data>(path: string, body: Data = {}): Promise<T> =>
+  (await apiRequest<T>("POST", path, body, { onlyNew: true })).data;
+/** Change only the given fields. Null removes one. */
+export const patch = async <T = Data>(path: string, body: Data): Promise<T> =>
+  (await apiRequest<T>("PATCH", path, body)).data;
 export const remove = async (path: string): Promise<void> => void (await apiRequest("DELETE", path));
 
 /** Check whether `error` is an ApiError with one of these HTTP statuses. */
 export const hasStatus = (error: unknown, ...statuses: number[]): boolean =>
   error instanceof ApiError && statuses.includes(error.status);
+
+/** Await a request, and return null if it fails with one of these statuses. */
+export async function nullOnStatus<T>(request: Promise<T>, ...statuses: number[]): Promise<T | null> {
+  try {
+    return await request;
+  } catch (error) {
+    if (hasStatus(error, ...statuses)) return null;
+    throw error;
+  }
+}
+
+export const nullIfMissing = <T>(request: Promise<T>): Promise<T | null> => nullOnStatus(request, 404);
+
+/** Null means "unknown". A page may then omit a convenience, but must not say that there is nothing. */
+export const nullIfDenied = <T>(request: Promise<T>): Promise<T | null> => nullOnStatus(request, 403);
 
 /** Await a request, and return null if it fails with a 4xx status. Other errors are rethrown. */
 export async function nullOnClientError<T>(request: Promise<T>): Promise<T | null> {

@@ -4,6 +4,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { RequiredPasswordChange } from "./account/required-password-change";
 import { get } from "./api";
+import { LoadFailures } from "./components/load-failures";
 import { QueryError } from "./components/query-result";
 import { useQuery } from "./components/use-query";
 import { ServerWarnings } from "./components/server-warnings";
@@ -28,6 +29,7 @@ import { hasUnsavedInput, navigate, useRoute } from "./router";
 import { session } from "./session";
 import { LEGACY_INVITATION_ROUTE, OPEN_LINK_ROUTE } from "./share/one-time-link";
 import { OpenLinkPage } from "./share/open-link-page";
+import { warnings } from "./warnings";
 
 export function App(): JSX.Element {
   const { page, path } = useRoute();
@@ -55,6 +57,7 @@ export function App(): JSX.Element {
       currentUser = fetchUserKey();
       if ((await currentUser) !== (await previousUser)) {
         if (await previousUser) navigate("start"); // the new user may not have access to this route
+        warnings.set([]);
         setUserKey(await currentUser); // remounts the page, discarding the previous user's input
       }
       setLoggedIn(true);
@@ -67,9 +70,9 @@ export function App(): JSX.Element {
         .then(setPendingMfa, (error: Error) => setLogoutReason(error.message))
         .finally(() => setInOidcCallback(false));
     }
-  }, []);
+  }, [inOidcCallback]);
   if (page === TRUST_ROUTE) return <TrustCaPage mount={path} />;
-  if (sealStatus.error) {
+  if (sealStatus.error && !sealStatus.value) {
     return (
       <main class="narrow">
         <QueryError error={sealStatus.error} />
@@ -102,6 +105,7 @@ export function App(): JSX.Element {
           <Menu page={page} />
           <main id="content" tabIndex={-1}>
             <ServerWarnings />
+            <LoadFailures />
             <Page page={page} path={path} />
           </main>
         </div>

@@ -1,6 +1,6 @@
 // Capability checks, so that the UI offers only actions that the token is allowed to perform.
 
-import { apiRequest, hasStatus, nullOnClientError } from "./api";
+import { ALL_WARNINGS, apiRequest, hasStatus, nullIfDenied } from "./api";
 import { fetchTokenScope } from "./namespaces";
 import { hasUnsavedInput } from "./router";
 
@@ -15,7 +15,10 @@ export async function fetchCapabilities(...paths: string[]): Promise<CapabilityC
   try {
     const body = { paths: paths.map((path) => prefix + path) };
     capabilitiesByPath = (
-      await apiRequest<typeof capabilitiesByPath>("POST", "sys/capabilities-self", body, { namespace })
+      await apiRequest<typeof capabilitiesByPath>("POST", "sys/capabilities-self", body, {
+        namespace,
+        hiddenWarnings: ALL_WARNINGS,
+      })
     ).data;
   } catch (error) {
     if (hasStatus(error, 403)) return () => true; // cannot check: offer everything and let the server decide
@@ -45,7 +48,7 @@ type RulesByPath = Record<string, { capabilities: string[] }>;
 export async function fetchAclRules(): Promise<AclRule[]> {
   const { namespace, prefix } = await fetchTokenScope();
   const path = "sys/internal/ui/resultant-acl";
-  const response = await nullOnClientError(
+  const response = await nullIfDenied(
     apiRequest<{ exact_paths?: RulesByPath; glob_paths?: RulesByPath }>("GET", path, undefined, { namespace }),
   );
   const toRules = (rules: RulesByPath = {}, isPrefix: boolean): AclRule[] =>

@@ -11,6 +11,7 @@ const REWORDINGS: [RegExp, string][] = [
     /^name must have 1 to 128 letters/,
     "A username must begin and end with a letter or digit, and have at most 128 characters.",
   ],
+  [/^an object with this name already exists/, "This name is already taken. Choose another one."],
   [/^(?:entity|group) name is already in use/, "This name is already taken. Choose another one."],
   [
     /^a secret already exists at (.+): move it to another path/,

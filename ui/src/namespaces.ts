@@ -1,6 +1,6 @@
 // The namespaces that a token can use: its own, and the descendants that its policies cover.
 
-import { apiRequest, get, nullOnClientError } from "./api";
+import { apiRequest, get, nullIfDenied } from "./api";
 import { session } from "./session";
 
 const trimTrailingSlash = (path: string): string => path.replace(/\/$/, "");
@@ -26,7 +26,7 @@ export async function fetchTokenScope(): Promise<TokenScope> {
   const { token, namespace } = session;
   if (!namespace) return { namespace, prefix: "" };
   if (cachedLookup?.token !== token) {
-    const lookup = nullOnClientError(get<{ namespace_path?: string }>("auth/token/lookup-self"));
+    const lookup = nullIfDenied(get<{ namespace_path?: string }>("auth/token/lookup-self"));
     cachedLookup = { token, path: lookup.then((response) => (response ? (response.namespace_path ?? "") : namespace)) };
     cachedLookup.path.catch(() => (cachedLookup = null));
   }
@@ -36,7 +36,7 @@ export async function fetchTokenScope(): Promise<TokenScope> {
 /** List the token's namespace and its accessible descendants, without trailing slashes. The root namespace is "". */
 export async function listNamespaces(): Promise<string[]> {
   const { namespace } = await fetchTokenScope();
-  const response = await nullOnClientError(
+  const response = await nullIfDenied(
     apiRequest<{ keys?: string[] }>("GET", "sys/internal/ui/namespaces", undefined, { namespace }),
   );
   const children = (response?.data.keys ?? [])

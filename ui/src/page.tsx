@@ -13,10 +13,10 @@ export const findView = (page: string): View =>
 /** Renders the view for a route, or its subpage if the route has a path. */
 export function Page({ page, path }: { page: string; path: string }): JSX.Element {
   const view = findView(page);
-  useLayoutEffect(() => setWindowTitle(view.title), [page, path]); // runs before `PageTitle` sets its own
+  useLayoutEffect(() => setWindowTitle(view.title), [view.title, page, path]); // runs before `PageTitle` sets its own
   const Subpage = view.extraRoutes?.[page] ?? view.subpage;
   return path && Subpage ? (
-    <Subpage key={view.keepSubpageMounted ? view.name : `${page}/${path}`} path={path} />
+    <Subpage key={view.keepSubpageMounted && Subpage === view.subpage ? view.name : `${page}/${path}`} path={path} />
   ) : (
     <view.page key={view.name} />
   );

@@ -2,11 +2,17 @@
 
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { encodePath } from "./api";
+import { type Warning, warnings } from "./warnings";
 
 /** Build the href of a route from its segments. */
 export const routeHref = (...segments: string[]): string => `#/${segments.map(encodePath).join("/")}`;
 
+/** The warnings that existed at the user's last action. Later ones belong to the page to which that action leads. */
+let seenWarnings: Warning[] = [];
+let isOwnNavigation = false;
+
 export const navigate = (...segments: string[]): void => {
+  isOwnNavigation = location.hash !== routeHref(...segments);
   location.hash = routeHref(...segments);
 };
 
@@ -36,7 +42,7 @@ export function useUnsavedChangesWarning(isDirty: boolean, message = "Leave with
       unsavedMessage = "";
       removeEventListener("beforeunload", preventUnload);
     };
-  }, [isDirty]);
+  }, [isDirty, message]);
 }
 
 /** Parse the URL's hash into a page name and a decoded path. */
@@ -54,15 +60,21 @@ export function useRoute(): { page: string; path: string } {
   const [route, setRoute] = useState(currentRoute);
   useLayoutEffect(() => {
     const handleHashChange = ({ oldURL }: HashChangeEvent): void => {
+      const keepsWarnings = isOwnNavigation;
+      isOwnNavigation = false;
       if (unsavedMessage && !confirm(unsavedMessage)) {
         history.pushState(null, "", oldURL);
         return;
       }
+      warnings.set(keepsWarnings ? warnings.value.filter((warning) => !seenWarnings.includes(warning)) : []);
       setRoute(currentRoute());
       scrollTo(0, 0);
     };
-    addEventListener("hashchange", handleHashChange);
-    return () => removeEventListener("hashchange", handleHashChange);
+    const listening = new AbortController();
+    const options = { signal: listening.signal, capture: true };
+    addEventListener("hashchange", handleHashChange, options);
+    for (const type of ["click", "submit"]) addEventListener(type, () => (seenWarnings = warnings.value), options);
+    return () => listening.abort();
   }, []);
   const previousRoute = useRef(route);
   useEffect(() => {

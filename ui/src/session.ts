@@ -7,6 +7,10 @@ import { BASE_PATH } from "./base-url";
 // Servers under different sub-paths of one host share the storage, and must not receive each other's tokens.
 const TOKEN_KEY = `caveau-token${BASE_PATH}`;
 const NAMESPACE_KEY = `caveau-namespace${BASE_PATH}`;
+/** A random ID of the shared login. */
+const LOGIN_KEY = `caveau-login${BASE_PATH}`;
+/** This tab's login ID and namespace, as JSON. The shared namespace is only the one in which a new tab starts. */
+const TAB_KEY = `caveau-tab${BASE_PATH}`;
 /** Set while the user must change their password before continuing. */
 const MUST_CHANGE_PASSWORD_KEY = `caveau-must-change-password${BASE_PATH}`;
 /** The session's requests that await control group approval, as JSON. */
@@ -22,6 +26,9 @@ const notifyChanged = (reason: string): boolean =>
 const hasPastedToken = (): boolean => sessionStorage.getItem(TOKEN_KEY) !== null;
 const storage = (): Storage => (hasPastedToken() ? sessionStorage : localStorage);
 
+const setTabNamespace = (namespace: string): void =>
+  sessionStorage.setItem(TAB_KEY, JSON.stringify([storage().getItem(LOGIN_KEY), namespace]));
+
 export const session = {
   /** Whether this tab uses a pasted token rather than the shared login. */
   get hasPastedToken(): boolean {
@@ -30,8 +37,13 @@ export const session = {
   get token(): string {
     return storage().getItem(TOKEN_KEY) ?? "";
   },
+  /** The namespace of this tab, which a switch in another tab does not change. */
   get namespace(): string {
-    return storage().getItem(NAMESPACE_KEY) ?? "";
+    const [login, own] = JSON.parse(sessionStorage.getItem(TAB_KEY) ?? "[]") as [(string | null)?, string?];
+    if (own !== undefined && login === storage().getItem(LOGIN_KEY)) return own;
+    const shared = storage().getItem(NAMESPACE_KEY) ?? "";
+    if (session.token) setTabNamespace(shared);
+    return shared;
   },
   /** Whether an administrator chose the password, so that the user must change it first. */
   get mustChangePassword(): boolean {
@@ -46,6 +58,7 @@ export const session = {
   /** Switch to another namespace, keeping the token. */
   switchNamespace(namespace: string): void {
     storage().setItem(NAMESPACE_KEY, namespace);
+    setTabNamespace(namespace);
     notifyChanged("");
   },
   passwordChanged(): void {
@@ -58,6 +71,7 @@ export const session = {
     const store = pasted ? sessionStorage : localStorage;
     store.removeItem(PENDING_APPROVALS_KEY);
     store.setItem(NAMESPACE_KEY, namespace); // before the token, which other tabs react to
+    store.setItem(LOGIN_KEY, String(Math.random()));
     if (mustChangePassword) store.setItem(MUST_CHANGE_PASSWORD_KEY, "true");
     else store.removeItem(MUST_CHANGE_PASSWORD_KEY);
     store.setItem(TOKEN_KEY, token);

@@ -12,15 +12,9 @@ function stubFlakyFetch(): ReturnType<typeof vi.fn> {
   return fetch;
 }
 
-test("retries a read after a network error", async () => {
+test.each([get, post])("sends a request only once, because even a GET can generate a credential", async (send) => {
   const fetch = stubFlakyFetch();
-  await expect(get("secret/data/app")).resolves.toEqual({});
-  expect(fetch).toHaveBeenCalledTimes(2);
-});
-
-test("does not retry a write after a network error", async () => {
-  const fetch = stubFlakyFetch();
-  await expect(post("secret/data/app", {})).rejects.toThrow("Cannot connect to the server.");
+  await expect(send("secret/data/app")).rejects.toThrow("Cannot connect to the server.");
   expect(fetch.mock.calls.filter(([url]) => url === "/v1/secret/data/app")).toHaveLength(1);
 });
 

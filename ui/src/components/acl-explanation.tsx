@@ -16,7 +16,7 @@ export function AclExplanation({ decision }: { decision: AclDecision }): JSX.Ele
   const grants = sources.filter((name) => name.startsWith(GRANT_PREFIX)).map((name) => name.slice(GRANT_PREFIX.length));
   const may = useQuery(
     () => fetchCapabilities(...policyNames.map(policyPath), "sys/policies/acl"),
-    [policyNames.join()],
+    [policyNames],
   ).value;
   return (
     <>

@@ -4,6 +4,8 @@ import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { unsavedChangesPrompt } from "../router";
 import { session } from "../session";
 import { Button } from "./button";
+import { LoadFailures } from "./load-failures";
+import { ServerWarnings } from "./server-warnings";
 
 interface Props {
   title: string;
@@ -46,6 +48,8 @@ export function Dialog({ title, onClose, children }: Props): JSX.Element {
         <h2 id={titleId}>{title}</h2>
         <Button label="Close" icon={X} iconOnly kind="bare" onClick={() => elementRef.current?.close()} />
       </header>
+      <ServerWarnings onlyNew />
+      <LoadFailures />
       {children}
     </dialog>
   );

@@ -39,6 +39,7 @@ export function Field({
   useEffect(() => {
     if (autofocus || initialSelection) elementRef.current?.focus();
     if (initialSelection && elementRef.current) selectAndScroll(elementRef.current, initialSelection);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- Later renders must not take the focus.
   }, []);
   const inputProps = {
     autocomplete: "off",

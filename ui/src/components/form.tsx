@@ -4,6 +4,7 @@ import { useEffect, useRef, useState } from "preact/hooks";
 import { reloadIfForbidden } from "../capabilities";
 import { session } from "../session";
 import { Button } from "./button";
+import { EditConflictError } from "./draft";
 import { ErrorMessage } from "./error-message";
 import { clearInvalid, markInvalid, markRejectedFields } from "./invalid-fields";
 
@@ -79,6 +80,11 @@ export function Form(props: Props): JSX.Element {
     >
       {children}
       <ErrorMessage error={error} />
+      {error instanceof EditConflictError ? (
+        <p>
+          <Button label="Show their change instead of mine" onClick={() => (error.showCurrent(), setError(null))} />
+        </p>
+      ) : null}
       {hideSubmit && !onCancel ? null : (
         <div class="buttons">
           {hideSubmit ? null : (

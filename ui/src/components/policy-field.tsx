@@ -1,6 +1,6 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
-import { listKeys, nullOnClientError } from "../api";
+import { listKeys, nullIfDenied } from "../api";
 import { parseNameList } from "../format";
 import { Button } from "./button";
 import { Field, type FieldProps } from "./field";
@@ -15,7 +15,7 @@ interface Props extends Omit<FieldProps, "label"> {
 
 /** Renders a field for a list of policy names, with existing policies as clickable suggestions. */
 export function PolicyField({ value, onValueChange, ...rest }: Props): JSX.Element {
-  const existing = useQuery(() => nullOnClientError(listKeys("sys/policies/acl")), []).value ?? [];
+  const existing = useQuery(() => nullIfDenied(listKeys("sys/policies/acl")), []).value ?? [];
   const selected = parseNameList(value, existing);
   const lastWord = /[^\s,]*$/.exec(value)?.[0] ?? "";
   const isPartialName = Boolean(lastWord) && !existing.includes(lastWord);

@@ -1,36 +1,42 @@
 import type { ComponentChildren, JSX } from "preact";
 import { ApiError, ApprovalRequiredError } from "../api";
+import { PROXY_LOGIN_MESSAGE } from "../proxy-errors";
 import { ErrorMessage } from "./error-message";
 import type { Query } from "./use-query";
 
-/**
- * Renders a load error, with a retry button for network errors, 5xx responses and pending approvals. Retrying calls
- * `reload` for a pending approval, and otherwise reloads the whole page.
- */
+/** Renders a load error, with a retry button for network errors, 5xx responses and pending approvals. */
 export function QueryError({ error, reload }: { error: Error; reload?: () => void }): JSX.Element {
-  const awaitsApproval = error instanceof ApprovalRequiredError;
-  const isRetryable = awaitsApproval || (error instanceof ApiError && (error.status === 0 || error.status >= 500));
+  const isRetryable =
+    error instanceof ApprovalRequiredError ||
+    (error instanceof ApiError && (error.status === 0 || error.status >= 500));
+  // After a proxy's login has expired, only loading the whole page leads to its login form.
+  const needsPage = !reload || error.message === PROXY_LOGIN_MESSAGE;
   return (
     <>
       <ErrorMessage error={error} />
       {isRetryable ? (
         <p>
-          <button onClick={() => (awaitsApproval && reload ? reload() : location.reload())}>Try again</button>
+          <button type="button" onClick={() => (needsPage ? location.reload() : reload())}>
+            Try again
+          </button>
         </p>
       ) : null}
     </>
   );
 }
 
-/** Renders a loading indicator, the query's error, or `children` with the loaded value. */
+/** Renders the query's error, and `children` with its value. A failed reload thus keeps what the user has typed. */
 export function QueryResult<T>(props: { query: Query<T>; children: (value: T) => ComponentChildren }): JSX.Element {
   const { value, error, reload } = props.query;
-  if (error) return <QueryError error={error} reload={reload} />;
-  return value === undefined ? (
-    <p class="quiet loading" role="status">
-      Loading…
-    </p>
-  ) : (
-    <>{props.children(value)}</>
+  return (
+    <>
+      {error ? <QueryError error={error} reload={reload} /> : null}
+      {value === undefined && !error ? (
+        <p class="quiet loading" role="status">
+          Loading…
+        </p>
+      ) : null}
+      <>{value === undefined ? null : props.children(value)}</>
+    </>
   );
 }

@@ -1,29 +1,30 @@
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { WARNINGS_EVENT } from "../api";
+import { useStore } from "../store";
+import { warnings } from "../warnings";
 import { Button } from "./button";
 import { WarningList } from "./warning-list";
 
-type WarningsByPath = Record<string, string[]>;
-
-/** Shows the warnings about saved changes, until they are dismissed or the same object is saved without them. */
-export function ServerWarnings(): JSX.Element {
-  const [byPath, setByPath] = useState<WarningsByPath>({});
+/**
+ * Shows the warnings about changes, until they are dismissed, the user leaves the page, or the same request succeeds
+ * without them. A dialog sets `onlyNew`, to omit those from before it was opened.
+ */
+export function ServerWarnings({ onlyNew = false }: { onlyNew?: boolean }): JSX.Element {
+  const [earlier] = useState(onlyNew ? warnings.value : []);
+  const shown = useStore(warnings).filter((warning) => !earlier.includes(warning));
+  const texts = [...new Set(shown.map(({ text }) => text))];
   const elementRef = useRef<HTMLElement>(null);
-  const warnings = [...new Set(Object.values(byPath).flat())];
-  useEffect(() => {
-    const add = (event: Event): void =>
-      setByPath((old) => ({ ...old, ...(event as CustomEvent<WarningsByPath>).detail }));
-    addEventListener(WARNINGS_EVENT, add);
-    return () => removeEventListener(WARNINGS_EVENT, add);
-  }, []);
-  useEffect(() => void elementRef.current?.scrollIntoView({ block: "nearest" }), [warnings.join()]);
+  const content = texts.join();
+  useEffect(() => void elementRef.current?.scrollIntoView({ block: "nearest" }), [content]);
   return (
     <div aria-live="polite">
-      {warnings.length ? (
+      {texts.length ? (
         <section class="card warnings" aria-label="Warnings" ref={elementRef}>
-          <WarningList warnings={warnings} />
-          <Button label="Dismiss" onClick={() => setByPath({})} />
+          <WarningList warnings={texts} />
+          <Button
+            label="Dismiss"
+            onClick={() => warnings.set(warnings.value.filter((each) => !shown.includes(each)))}
+          />
         </section>
       ) : null}
     </div>

@@ -1,32 +1,83 @@
-import { useCallback, useEffect, useState } from "preact/hooks";
+import { useCallback, useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { hasStatus } from "../api";
 import { onPermissionsChanged } from "../capabilities";
+import { Store } from "../store";
+import { isSameValue } from "./same-value";
 
 export interface Query<T> {
+  /** The result for the current dependencies. It stays after a failed reload, unless the object is denied or gone. */
   value?: T;
+  /** The last result for any dependencies, to avoid flicker while `value` loads. Never act on it. */
+  previous?: T;
+  /** If no component reads this, `LoadFailures` shows it. */
   error?: Error;
   reload: () => void;
 }
 
+/** The failed queries whose errors no component has read. */
+export const unhandledFailures = new Store<{ error: Error; reload: () => void }[]>([]);
+
+/** The delay before the single retry after a network error. Phones drop requests when they switch networks. */
+const RETRY_DELAY_MS = 300;
+
+async function loadWithRetry<T>(load: () => Promise<T>, isWanted: () => boolean): Promise<T> {
+  try {
+    return await load();
+  } catch (error) {
+    if (!hasStatus(error, 0)) throw error;
+    await new Promise((resolve) => setTimeout(resolve, RETRY_DELAY_MS));
+    if (!isWanted()) throw error;
+    return load();
+  }
+}
+
 /**
- * Run `load` on mount, and again when `deps` or the user's permissions change or `reload` is called. The previous
- * result stays available while reloading.
+ * Run `load` on mount, and again when `deps` or the user's permissions change or `reload` is called. It may run more
+ * often than that, so it must not change anything, and never generate or consume a credential. Arrays and objects
+ * in `deps` are compared by their contents.
  */
 export function useQuery<T>(load: () => Promise<T>, deps: unknown[]): Query<T> {
-  const [state, setState] = useState<{ value?: T; error?: Error }>({});
+  const subjectRef = useRef(deps);
+  if (!isSameValue(subjectRef.current, deps)) subjectRef.current = deps;
+  const subject = subjectRef.current;
+  const latestLoad = useRef(load);
+  latestLoad.current = load;
+  const [state, setState] = useState<{ subject?: object; value?: T; error?: Error }>({});
   const [reloadCount, setReloadCount] = useState(0);
   useEffect(() => {
     let isCurrent = true;
-    load().then(
-      (value) => isCurrent && setState({ value }),
-      (error: Error) => isCurrent && setState({ error }),
+    const fail = (error: Error): void =>
+      setState((old) => {
+        const keepsValue = old.subject === subject && !hasStatus(error, 403, 404);
+        return { subject, error, value: keepsValue ? old.value : undefined };
+      });
+    loadWithRetry(latestLoad.current, () => isCurrent).then(
+      (value) => isCurrent && setState({ subject, value }),
+      (error: Error) => isCurrent && fail(error),
     );
     return () => {
       isCurrent = false;
     };
-  }, [...deps, reloadCount]);
+  }, [subject, reloadCount]);
   const reload = useCallback(() => setReloadCount((count) => count + 1), []);
-  useEffect(() => onPermissionsChanged(reload), []);
-  return { ...state, reload };
+  useEffect(() => onPermissionsChanged(reload), [reload]);
+
+  const { value, error } = state.subject === subject ? state : {};
+  const readError = useRef<Error | undefined>(undefined);
+  useLayoutEffect(() => {
+    if (!error || readError.current === error) return;
+    const failure = { error, reload };
+    unhandledFailures.set([...unhandledFailures.value, failure]);
+    return () => unhandledFailures.set(unhandledFailures.value.filter((other) => other !== failure));
+  }, [error, reload]);
+  return {
+    value,
+    previous: state.value,
+    reload,
+    get error() {
+      return (readError.current = error);
+    },
+  };
 }
 
 /** Call `reload` at this interval while the tab is visible. */

@@ -65,6 +65,7 @@ export function VirtualList<T>({ label, items, children, initialIndex = 0, onRan
   });
   useLayoutEffect(() => {
     if (initialIndex > CONTEXT_ROWS) scrollToOffset(listRef.current, (initialIndex - CONTEXT_ROWS) * rowHeight.current);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- Later renders must not move the list.
   }, []);
 
   const handleKeyDown = (event: KeyboardEvent): void => {

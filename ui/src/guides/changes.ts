@@ -1,7 +1,7 @@
 // Makes the several API requests of a guide's step either all succeed or leave nothing behind.
 
 import { useRef } from "preact/hooks";
-import { ApiError, type Data, encodePath, get, hasStatus, post, remove } from "../api";
+import { ApiError, create, type Data, encodePath, get, hasStatus, post, remove } from "../api";
 import { listMounts, sysMountPath } from "../engines/mounts";
 
 /** The attributes of a field for a name that is valid for roles, connections and mounts alike. */
@@ -53,10 +53,11 @@ export class Changes {
 
   /** Create an object at an API path where nothing exists yet, and return the response data. */
   async create<T = Data>(description: string, path: string, body: Data): Promise<T> {
+    // If the response is lost, the undo runs too, and must not delete an object that was there before.
     await requireAbsent(path, description.charAt(0).toUpperCase() + description.slice(1));
     return this.make(
       description,
-      () => post<T>(path, body),
+      () => create<T>(path, body),
       () => remove(path),
     );
   }
