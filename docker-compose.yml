@@ -47,11 +47,11 @@ services:
     command:
       - |
         umask 077
-        exec 9<.; flock 9
+        random() { od -An -N32 -tx1 /dev/urandom | tr -d ' \n'; }
         test -e unseal.key || test -e admin.password || { head -c 32 /dev/urandom | base64 >new; mv new recovery.key; }
-        for file in unseal.key admin.password; do
-          test -s $$file || { od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >new; mv new $$file; }
-        done
+        # Unlike mv, ln cannot replace a key that server-keys has just created.
+        test -s unseal.key || { key=$$(mktemp -p .); random >$$key; sync; ln $$key unseal.key || test -s unseal.key; rm $$key; }
+        test -s admin.password || { random >new; mv new admin.password; }
         sync
     volumes:
       - keys:/var/lib/caveau
@@ -131,8 +131,8 @@ services:
     command:
       - |
         umask 077
-        exec 9<.; flock 9
-        test -s unseal.key || { od -An -N32 -tx1 /dev/urandom | tr -d ' \n' >new; mv new unseal.key; }
+        random() { od -An -N32 -tx1 /dev/urandom | tr -d ' \n'; }
+        test -s unseal.key || { key=$$(mktemp -p .); random >$$key; sync; ln $$key unseal.key || test -s unseal.key; rm $$key; }
         sync
 
   # Creates the database's password, once. PostgreSQL reads the file "password", and the servers read "pgpass".

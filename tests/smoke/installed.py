@@ -120,6 +120,7 @@ def composed(image: str, source: Path, directory: Path) -> Iterator[Installed]:
     text = (source / "docker-compose.yml").read_text()
     # A daemon that runs in a sandbox cannot raise the hard limit that it inherits.
     text = text.replace("nofile: 65536", f"nofile: {min(65536, resource.getrlimit(resource.RLIMIT_NOFILE)[1])}")
+    (directory / ".env").write_text(f"CAVEAU_MEMLOCK={resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]}\n")
     (directory / "docker-compose.yml").write_text(text.replace("image: caveau\n", f"image: {image}\n"))
 
     def compose(*arguments: str) -> str:
