@@ -143,7 +143,7 @@ async def test_a_stopping_node_rejects_forwarded_requests(two, monkeypatch):
 
 async def test_a_forwarded_creation_replaces_nothing(two):
     for status in (200, 412):
-        response = await two.nodes[1].ask("POST", "kv-v2/data/a", {"data": {}}, headers={"if-none-match": "*"})
+        response = await two.nodes[1].ask("POST", "kv-v2/data/a", {"data": {}}, if_none_match="*")
         assert response.status == status
 
 
