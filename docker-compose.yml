@@ -177,7 +177,7 @@ services:
         condition: service_started # A server waits until the database accepts connections.
     environment:
       <<: *home
-      TMPDIR: /var/lib/caveau # This volume holds only the temporary files of snapshots.
+      TMPDIR: /var/lib/caveau # This volume holds only temporary files and the undo snapshots of restores.
       VAULT_API_ADDR: http://server1:8200
       VAULT_CLUSTER_ADDR: https://server1:8201
     ports:

@@ -68,6 +68,7 @@ PATTERNS = (
     r"sys/storage/raft/snapshot\-auto/kept/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/raft/snapshot\-auto/status/(?:\w(?:[\w.-]*\w)?)",
     r"sys/storage/repair",
+    r"sys/storage/restore\-hold",
     r"sys/storage/restore\-report",
     r"sys/storage/verify",
 )

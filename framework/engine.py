@@ -121,6 +121,12 @@ class System(Protocol):
     def unschedule(self, storage: View, when: float, id: str) -> None:
         """Cancel what was scheduled for exactly ``when``."""
 
+    def is_held(self) -> bool:
+        """Return whether this server is a restored copy whose original may be running.
+
+        An engine's own background tasks must then change nothing in other systems. Scheduled calls wait anyway.
+        """
+
     def uses(self, engine: Engine) -> bool:
         """Return whether requests or leases may still reach ``engine``.
 

@@ -85,6 +85,17 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "sys/storage/restore-report`.",
         ends_with_role=True,
     ),
+    "restored_copy": ProblemKind(
+        "This server is a restored copy, and its original is running",
+        "If this is a test, delete the copy when you have finished. If it replaces the original, stop that one. The "
+        "hold then ends after an hour, or immediately with `caveau delete sys/storage/restore-hold`.",
+        "restore_hold",
+        ends_with_role=True,
+    ),
+    "leaked_copy": ProblemKind(
+        "The keys from before the lockdown still open a copy of the data",
+        "Delete it as root on this node. The server checks again within ten minutes.",
+    ),
     "storage_scrub": ProblemKind(
         "The storage could not be verified", "Fix the cause, and then run `caveau operator verify`."
     ),

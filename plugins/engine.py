@@ -294,6 +294,9 @@ class PluginEngine(HostedEngine):
         The cause is often the mount's own configuration, such as the address of a server that no longer exists. The
         mount has to keep serving requests so that an operator can correct it. ``_run_periodic_tasks`` tries again.
         """
+        if self.system.is_held():  # plugins start their rotations here
+            self._initialized = False
+            return
         failure = None
         try:
             reply = await self._instance.call_running(backend.INITIALIZE, Empty())
@@ -328,6 +331,8 @@ class PluginEngine(HostedEngine):
     async def _roll_back(self, *, immediate: bool = False, during_setup: bool = False) -> None:
         """Let the plugin undo the unfinished work in its write-ahead log. Failures are reported. Without ``immediate``,
         it skips recent entries, whose requests may still be running."""
+        if self.system.is_held():
+            return
         job = self.context.job("rollback", "plugin")
         req = Request("rollback", "", _NO_STORAGE, {"immediate": True} if immediate else {})
         call = self._instance.call_running if during_setup else self._instance.call

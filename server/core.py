@@ -120,6 +120,7 @@ class Core(Components):
         self._observed = 0  # requests since the metrics were last aggregated
         self.sealed_api = SealedApi(self)
         self._maintenance: asyncio.Task[None] | None = None
+        self._copy_cleanup: asyncio.Task[None] | None = None
         self.role = role(self)
         holder_id = self.role.node or (str(uuid.uuid4()) if isinstance(physical, LockedStore) else "")
         self._intent_holder = IntentHolder(holder_id, set())
@@ -291,6 +292,7 @@ class Core(Components):
                 )  # fmt: skip
             if active:
                 await unsealed.store_abandoned(store, self.unstored_abandoned)
+                await self.restore_hold.open(store)
             await namespaces.open()
             if active:
                 await upgrade_installation(namespaces, self.config.cluster_name, self.clock)
@@ -307,6 +309,7 @@ class Core(Components):
         except BaseException:
             await namespaces.close()
             if self.namespaces is None:
+                await self.restore_hold.close()
                 await self.audit.close()
             raise
         # Do not ``await`` until the switch is complete: a request could change data that is loaded but not yet in use.
@@ -324,6 +327,7 @@ class Core(Components):
             webhooks.start()
         if active:
             self.problem_reports.announce_all()
+            self.restore_hold.start()
             self.schedules.start()
             self.timekeeper.start(store)
         elif self.ha is not None:
@@ -331,11 +335,14 @@ class Core(Components):
         self._maintenance = asyncio.create_task(
             maintain_periodically(self.seal, active=active), name="barrier maintenance"
         )
+        if self.local_copies is not None:
+            self._copy_cleanup = asyncio.create_task(self.local_copies.maintain(), name="delete local copies")
         if self.anomalies is not None:
             self.anomalies.start(store, active=active)
         if old is not None:
             await old.close(NotActive)
         if not active:
+            await self.restore_hold.close()  # only now that the old jobs have stopped
             self.problems.forget_role()  # what the old jobs reported while they were stopping
 
     async def _pre_seal(self) -> None:
@@ -361,6 +368,7 @@ class Core(Components):
         if namespaces is not None:
             began = perf_counter()
             await namespaces.close()
+            await self.restore_hold.close()
             self.problems.forget_role()
             await self.audit.close()
             if namespaces.active:
@@ -371,8 +379,8 @@ class Core(Components):
     async def _stop_background(self) -> None:
         await self.schedules.close()
         await self.timekeeper.stop()
-        await tasks.cancel_and_wait(self._maintenance)
-        self._maintenance = None
+        await tasks.cancel_and_wait(self._maintenance, self._copy_cleanup)
+        self._maintenance = self._copy_cleanup = None
         if self.anomalies is not None:
             await self.anomalies.stop()
 

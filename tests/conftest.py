@@ -132,6 +132,7 @@ def _blocking_calls() -> BlockBuster:
         function.can_block_in("framework/formats/cron.py", {"_time_zone"})  # reads one small file for each zone
         function.can_block_in("framework/adoption.py", {"find_adopt_function"})  # runs before serving
         function.can_block_in("storage/raft/state_machine/overlay.py", {"add"})  # another thread locks it briefly
+        function.can_block_in("server/process/memory_upkeep.py", {"check_swap", "tidy"})  # reads /proc and /sys
         function.can_block_in("tests/support/tools.py", {"_locate", "_problem", "_probe"})
         function.can_block_in("asyncio/runners.py", {"close"})  # joins a thread at shutdown
     return detector
@@ -146,6 +147,14 @@ def _loop_never_blocks(_blocking_calls: BlockBuster) -> Iterator[None]:
     _blocking_calls.activate()
     yield
     _blocking_calls.deactivate()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _state_directory(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """A server without local storage would otherwise write its undo snapshots into the checkout."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("STATE_DIRECTORY", str(tmp_path_factory.mktemp("state")))
+        yield
 
 
 @pytest.fixture(scope="module", autouse=True)

@@ -17,8 +17,9 @@ from .identity_output import printable
 PATH = "sys/lockdown"
 EFFECTS = (
     "Every token is revoked, together with its leases, so all users and applications must log in again. Invitations, "
-    "unused join codes and wrapped responses are revoked too. Until you have finished the tasks that are listed at the "
-    "end, block untrusted machines from the server's API port and cluster port."
+    "unused join codes and wrapped responses are revoked too. The undo snapshots of restores and the data that repairs "
+    "have set aside are deleted. Until you have finished the tasks that are listed at the end, "
+    "block untrusted machines from the server's API port and cluster port."
 )
 _SEAL_KEY_ADVICE = (
     "This server uses auto-unseal, and its seal key is going to encrypt the new keys. If that key has leaked, first "

@@ -83,7 +83,7 @@ def restore(run: Invocation) -> int:
         files.open_input(source) as content,
         run.on_error("Error installing the snapshot"),
     ):
-        if run.flags.get_bool("force") or sys.stderr.isatty():  # as in Vault, a script's ordinary restore is silent
+        if run.flags.get_bool("force") or sys.stderr.isatty():  # a script has no use for this advice
             terminal.warn(f"{MACHINES_AFTER_RESTORE}\n")
         try:
             query = {"allow_incomplete": "true"} if run.flags.get_bool("allow-incomplete") else None
@@ -408,7 +408,8 @@ SNAPSHOT = Group(
             restore,
             "Replaces all data on a server with a snapshot. The whole snapshot is verified first. A "
             "snapshot from\n"
-            "another cluster, or from before a rekey or a lockdown, is rejected unless -force is set.\n\n"
+            "another cluster, or from before a rekey or a lockdown, is rejected unless -force is set. The server\n"
+            "keeps the replaced data in a snapshot for 30 days, whose path the command prints.\n\n"
             "    $ caveau operator raft snapshot restore vault.snap",
             summary="Restore a server from a snapshot",
             usage=_SNAPSHOT,

@@ -48,6 +48,11 @@ from .undo import undo
 
 _RAW_KEY_BYTES = 32  # typed text of this length is half of a key
 
+_HELD_TASK = (
+    "The original server is still running, so this one holds back expiry, rotations and snapshots. Once you have "
+    "logged in, `caveau status` says how to end that."
+)
+
 
 def setup(run: Invocation) -> int:
     """Set up a server on this machine or, with ``-undo``, remove it."""
@@ -158,7 +163,16 @@ def _setup(run: Invocation, site: Site) -> int:
         notifications.store(site, notify_urls)
     restart = changed or bool(change) or notifies
     try:
-        _start(run, site, snapshot, change, disk, restart=restart, awaits_snapshot=awaits_snapshot)
+        _start(
+            run,
+            site,
+            snapshot,
+            change,
+            disk,
+            restart=restart,
+            awaits_snapshot=awaits_snapshot,
+            is_locked_down=locks_down,
+        )
     finally:
         print(lockdown_report, end="")  # the lockdown is complete even if the start fails
     return 0
@@ -267,7 +281,7 @@ def _write_endpoint(site: Site, endpoint: Endpoint) -> None:
 
 def _start(
     run: Invocation, site: Site, snapshot: Path | None, change: AddressChange | None, disk: BackupDisk | None, *,
-    restart: bool, awaits_snapshot: bool,
+    restart: bool, awaits_snapshot: bool, is_locked_down: bool,
 ) -> None:  # fmt: skip
     """Start the configured server, perform the steps that need its API, and print the closing message.
 
@@ -299,7 +313,10 @@ def _start(
             if snapshot:
                 print("\nThe snapshot was restored. Use the passwords and recovery keys that were valid when it was "
                       "taken.")  # fmt: skip
-                if awaits_snapshot and not daily_snapshot.wait(site, service, started):
+                is_saved = not awaits_snapshot or daily_snapshot.wait(site, service, started, local_server.is_held)
+                if local_server.is_held():
+                    tasks.append(_HELD_TASK)
+                elif not is_saved:
                     tasks.append(f"There is no new snapshot in {site.snapshots} yet. Check the Snapshots page.")
             if logs_in or change:
                 with private.replacing(service):
@@ -331,7 +348,9 @@ def _start(
                 local_server.wait_until_ready(service)
         finally:
             service.finish()
-    if change or snapshot:
+    if is_locked_down:
+        print(report.after_lockdown(site, local_server, runner, tasks))
+    elif change or snapshot:
         print(report.address_steps(site, local_server, runner, tasks))
     elif disk and not logs_in:
         print(runner.status_message())

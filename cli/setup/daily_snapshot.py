@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import time
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -45,14 +46,14 @@ async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes |
     return changes, True
 
 
-def wait(site: Site, runner: Service, since: float) -> bool:
+def wait(site: Site, runner: Service, since: float, is_held: Callable[[], bool] = lambda: False) -> bool:
     """Wait for a snapshot that was stored after the Unix time ``since``, and return whether there is one."""
     deadline = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with suppress(OSError):  # an old snapshot has just been deleted
             if any(file.stat().st_mtime > since for file in site.snapshots.glob("*.snap")):
                 return True
-        if not runner.is_running():
+        if not runner.is_running() or is_held():
             break
         time.sleep(_POLL_SECONDS)
     return False

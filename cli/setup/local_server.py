@@ -111,6 +111,13 @@ class LocalServer:
         """Return the version of the running server, or "" if it is too old to report one."""
         return str(self._request("GET", "sys/health").get("caveau_version", ""))
 
+    def is_held(self) -> bool:
+        """Return whether the server is a restored copy whose original is running."""
+        try:
+            return bool(self._request("GET", "sys/health").get("restore_hold"))
+        except ClientError:
+            return False
+
     def cluster_id(self) -> str:
         return str(self._request("GET", "sys/health").get("cluster_id", ""))
 

@@ -127,6 +127,22 @@ def address_steps(site: Site, local_server: LocalServer, runner: Service, tasks:
     ) + (remaining and f"\n\nWhat this command cannot fix:\n{remaining}")
 
 
+def after_lockdown(site: Site, local_server: LocalServer, runner: Service, tasks: list[str]) -> str:
+    """Return the closing message of a lockdown. It must not advise trusting the CA, whose key has leaked too."""
+    paragraphs = [
+        runner.status_message(),
+        f"Log in with the new password, on this machine:\n\n  {shell_exports(site, local_server)}\n"
+        "  caveau login -method=userpass username=admin",
+        *tasks,
+    ]
+    if local_server.has_own_certificate or own_ca.has_issued_certificate(site):
+        paragraphs.append(terminal.wrap(
+            "The leaked keys reveal the key of this server's CA, so an attacker can pose as the server. Do not log in "
+            'from another device until you have followed "Replace a leaked CA" in docs/theft.md.'
+        ))  # fmt: skip
+    return "\n\n".join(paragraphs)
+
+
 def next_steps(site: Site, local_server: LocalServer, runner: Service) -> str:
     """Return the closing message: how to log in, trust the CA, and back up the snapshots."""
     caveau = "caveau" if site.system or shutil.which("caveau") else shlex.quote(str(installation.executable_path()))

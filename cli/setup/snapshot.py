@@ -250,7 +250,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     from ...server.cluster.store import ClusterStore
     from ...server.maintenance.snapshots.local_directories import accept_snapshots
     from ...server.maintenance.snapshots.reader import SnapshotReader
-    from ...server.mounts.layout import NO_NAMESPACES
+    from ...server.maintenance.snapshots.server_snapshots import NOT_RESTORED
     from ...server.process.parts import make_store
     from ...storage.snapshots import State
     from ...storage.snapshots.verification import verify_snapshot
@@ -262,7 +262,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
         await reader.unseal(seal, ())
         view = IntactView(Store(reader.state, reader.barrier))
         changes, is_scheduled = await daily_snapshot.adapt_schedules(site, view)
-        changes[NO_NAMESPACES] = None  # as in ``ServerSnapshots``
+        changes |= NOT_RESTORED
         encrypted = {key: value and reader.barrier.encrypt(key, value) for key, value in changes.items()}
     finally:
         await reader.state.close()

@@ -12,6 +12,7 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack
 from functools import partial
+from secrets import token_bytes
 from typing import TYPE_CHECKING, Any
 
 from ...framework.errors import InvalidRequest
@@ -30,6 +31,8 @@ _log = logging.getLogger(__name__)
 
 PENDING_KEY = "core/pending-lockdown"
 """The hash of the new root token, from the commit of the new keys until all other tokens are revoked."""
+LOCKDOWN_ID_KEY = "core/lockdown-id"
+"""A random value that tells each node to delete its local copies of the data. A restore does not bring it back."""
 
 
 @record_class
@@ -109,7 +112,7 @@ async def finish_lockdown(namespaces: Namespaces) -> None:
         tokens.adopt(txn, entry._replace(key=token_hash.decode()))
         txn.delete(PENDING_KEY)
 
-    await store.change({LOCKDOWN_TIME_KEY: str(namespaces.clock.time()).encode()})
+    await store.change({LOCKDOWN_TIME_KEY: str(namespaces.clock.time()).encode(), LOCKDOWN_ID_KEY: token_bytes(8)})
     await revoke_all_credentials(namespaces)
     await replace_leaked_keys(store)
     await store.run(add_root_token)  # last, so that a working root token proves that the lockdown is complete

@@ -26,6 +26,8 @@ _CORE_NAMES: Final = {
     "core/versions": "the version history",
     "core/entity-index": "the record of the token index's migration",
     "core/clock": "the last known time",
+    "core/instance/": "the record by which a restored copy recognizes its original",
+    "core/lockdown-id": "the ID of the last lockdown",
     "core/address": "the public address",
     "core/cors": "the CORS configuration",
     "core/ui-headers": "the custom headers of the UI",

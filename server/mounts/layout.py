@@ -9,6 +9,7 @@ core/clients/seen/<id>                    the months in which a client was activ
 core/clients/months/<month>               how many clients there were
 core/clock                                the last known time, see server/clock/timekeeper.py
 core/entity-index                         namespaces whose tokens are all indexed, see tokens/entity_index.py
+core/instance/{self,origin}               tell a restored copy from its original, see snapshots/hold.py
 core/namespaces/<id>                      all namespaces except the root namespace
 core/no-namespaces                        exists as long as no namespace has ever been created
 core/applied/<hash>                       since when a watched folder lacks objects, see apply/pending_deletions.py

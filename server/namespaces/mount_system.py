@@ -197,6 +197,9 @@ class MountSystem:
         entry_id = scheduled_work.entry_id(self.uuid, id)
         self._tenant.expiry.remove(_root_view(storage), scheduled_work.not_before(when), scheduled_work.KIND, entry_id)
 
+    def is_held(self) -> bool:
+        return self._tenant.hooks.is_held()
+
     def uses(self, engine: Engine) -> bool:
         """Return whether ``engine`` still serves a mount, or the leases of a former one."""
         router = self._tenant.router

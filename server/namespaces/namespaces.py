@@ -88,7 +88,7 @@ class Namespaces(SharedServices):
         self._opening: dict[str, asyncio.Task[Tenant]] = {}
         self.in_progress = InFlightCounter()  # requests, by the id of their namespace; without those to the root
         self._initialized = False  # whether there is anything to close
-        self.reaper = Reaper(store, clock, self.expiry_index, self.tree.live, self.tenant)
+        self.reaper = Reaper(store, clock, self.expiry_index, self.tree.live, self.tenant, hooks.is_held)
         self._revoker: asyncio.Task[None] | None = None
         self._indexer: asyncio.Task[None] | None = None
         self._deleter: asyncio.Task[None] | None = None

@@ -30,10 +30,11 @@ class Reaper:
         expiry_index: ExpiryIndex,
         namespaces: Mapping[str, Namespace],
         open_tenant: Callable[[Namespace], Awaitable[Tenant]],
+        is_held: Callable[[], bool],
     ) -> None:
         """``namespaces`` is a live view of all namespaces except the root, by ID."""
         self._store, self._clock, self._expiry_index = store, clock, expiry_index
-        self._namespaces, self._open_tenant = namespaces, open_tenant
+        self._namespaces, self._open_tenant, self._is_held = namespaces, open_tenant, is_held
         self._job = store.problems.job("expiry")
         self._handled_setback = 0.0
         self.task: asyncio.Task[None] | None = None
@@ -43,7 +44,7 @@ class Reaper:
         while True:
             await wait_at_most(_INTERVAL_SECONDS, self._expiry_index.wakeup)
             self._expiry_index.wakeup.clear()
-            while await self.reap(wait=False):
+            while not self._is_held() and await self.reap(wait=False):
                 pass
 
     async def reap(self, *, wait: bool = True) -> int:

@@ -62,6 +62,8 @@ class ServerHooks:
     """Deletes the webhooks of a namespace that is being deleted."""
     request_client_certificates: Callable[[], None]
     """Makes the listeners request TLS client certificates."""
+    is_held: Callable[[], bool]
+    """Returns whether background work must wait, because this is a restored copy whose original may be running."""
 
 
 @record_class(frozen=True, slots=True)

@@ -47,6 +47,7 @@ class HealthRoutes(RouteGroup):
     is_initialized: Callable[[], Awaitable[bool]]
     is_sealed: Callable[[], bool]
     cluster: Callable[[], Mapping[str, str]]
+    instance_id: Callable[[], str]
     clock_skew: Callable[[], float]  # in seconds
     shares_database: bool  # with the other nodes of a cluster
 
@@ -81,6 +82,8 @@ class HealthRoutes(RouteGroup):
         }
         if not self.is_sealed():
             body |= self.cluster()
+            if instance_id := self.instance_id():  # by which a restored copy tells its own nodes from the original's
+                body["caveau_instance_id"] = instance_id
         body |= status_fields(self.problems)
         if role.removed:
             body["removed_from_cluster"] = True

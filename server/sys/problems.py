@@ -25,6 +25,7 @@ class ProblemRoutes(RouteGroup):
     sends_heartbeat: Callable[[], bool]
     trust_system_time: Callable[[CoreRequest], float]
     clear_lost_writes: Callable[[], Awaitable[None]]
+    release_hold: Callable[[], Awaitable[None]]
     abandoned_credentials: Callable[[], Awaitable[dict[str, Any]]]
     dismiss_abandoned: Callable[[str], Awaitable[None]]
 
@@ -60,3 +61,8 @@ class ProblemRoutes(RouteGroup):
     async def acknowledge_lost_writes(self, req: CoreRequest, p: NoParams) -> None:
         """Acknowledge that writes may have been lost, so that this node stops warning about it."""
         await self.clear_lost_writes()
+
+    @delete("storage/restore-hold", sudo=True, writes=False, node="active", not_in_vault=True)
+    async def end_restore_hold(self, req: CoreRequest, p: NoParams) -> None:
+        """Let a restored server resume expiry, rotations and snapshot schedules, even if its original is running."""
+        await self.release_hold()

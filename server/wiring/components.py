@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import abstractmethod
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ...framework import Context, Engine
 from ...framework.clock import Clock
@@ -30,7 +30,10 @@ from ..http.ui.headers import UI_HEADERS_KEY, load_sent_headers
 from ..installation import NO_CLUSTER, load_cluster
 from ..maintenance.integrity.lost_writes import LostWrites
 from ..maintenance.integrity.monitor import StorageMonitor
+from ..maintenance.lockdown import LOCKDOWN_ID_KEY
 from ..maintenance.problems import ProblemReports
+from ..maintenance.snapshots.hold import INSTANCE_KEY, OwnInstance, RestoreHold
+from ..maintenance.snapshots.local_copies import LocalCopies
 from ..maintenance.snapshots.schedule import Schedules
 from ..mounts.layout import CLUSTER_KEY
 from ..namespaces.server import CurrentValues
@@ -86,6 +89,10 @@ class Components(LocalServer):
         self._cluster = Setting(lambda: NO_CLUSTER, load_cluster, CLUSTER_KEY, known_while_sealed=True)
         self._quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
         self._time = Setting(lambda: self.timekeeper, lambda view, keeper: keeper.follow(view), CLOCK_KEY)
+        self.instance = Setting.of(OwnInstance, INSTANCE_KEY)
+        self.local_copies = None if is_worker or config.is_dev else LocalCopies(seal)
+        if copies := self.local_copies:
+            self._last_lockdown = Setting(lambda: copies, lambda view, _: copies.follow(view), LOCKDOWN_ID_KEY)
         self.settings = [value for value in vars(self).values() if isinstance(value, Setting)]
         lockout = Lockout(config.user_lockout, self.clock)
         self.current = CurrentValues(config, lockout, self._cluster, self.public_address, self._quotas)
@@ -113,7 +120,8 @@ class Components(LocalServer):
         self.core_engines: dict[str, Callable[[Context], Engine]] = {}  # additional types, for tests
         self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
         self.unstored_abandoned: dict[str, bytes] = {}  # the credentials that a restore could not list in its data
-        self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics)
+        self.restore_hold = RestoreHold(self.instance, self.current, self.clock, self.problems)
+        self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics, self.restore_hold)
         self.storage_monitor = StorageMonitor(
             self.seal, self.lost_writes, self.metrics, self.current, lambda: self.role, lambda: self.namespaces,
             scheduled=not is_worker,
@@ -134,11 +142,14 @@ class Components(LocalServer):
     def snapshots(self) -> ServerSnapshots:
         from ..maintenance.snapshots.server_snapshots import ServerSnapshots
 
+        def kept_entries(meta: Mapping[str, Any]) -> dict[str, bytes]:
+            return self.schedules.entries_for_restore(meta) | self.restore_hold.entries_for_restore()
+
         return ServerSnapshots(
             self.seal, lambda: self.sealed, lambda: self.role.is_leader, self.suspend, self.resume,
             on_data_replaced=self.storage_monitor.seal_check.forget, on_restored=self.lost_writes.note_restore,
             report=self.schedules.restore_report, ledger_lock=self.schedules.retention.restore_lock,
-            ledger_entries=self.schedules.entries_for_restore, unstored_abandoned=self.unstored_abandoned,
+            kept_entries=kept_entries, unstored_abandoned=self.unstored_abandoned, copies=self.local_copies,
         )  # fmt: skip
 
     @property

@@ -58,4 +58,5 @@ def namespace_hooks(server: Components) -> ServerHooks:
         disable_webhooks=disable_webhooks,
         delete_webhooks=delete_webhooks,
         request_client_certificates=request_client_certificates,
+        is_held=lambda: server.restore_hold.is_holding,
     )

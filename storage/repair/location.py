@@ -7,7 +7,7 @@ import os
 import shlex
 import sqlite3
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from glob import escape
 from pathlib import Path
 
@@ -109,6 +109,13 @@ class Location:
     def damaged_directories(self) -> list[Path]:
         """Return the directories in which replaced files are kept."""
         return sorted(list_directory(self.directory, escape(self.side_file("damaged-").name) + "*"))
+
+    def replaced_directories(self) -> list[Path]:
+        """Return the earlier data directories that ``caveau setup -restore`` has moved aside."""
+        directory = self.directory.absolute()
+        with suppress(PermissionError):  # the setup's own parent directory is readable
+            return list_directory(directory.parent, f"{escape(directory.name)}.damaged-{'[0-9]' * 8}T{'[0-9]' * 6}Z")
+        return []
 
     @contextmanager
     def locked(self) -> Iterator[None]:

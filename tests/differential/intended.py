@@ -213,6 +213,11 @@ INTENDED = (
         theirs="absent",
     ),
     Intended(
+        "`sys/health` has an ID by which a restored copy tells its own nodes from those of its original.",
+        aspect=r"keys (.*\.)?caveau_instance_id",
+        theirs="absent",
+    ),
+    Intended(
         "Caveau's \"permission denied\" error also names the policy rule that the caller lacks. OpenBao's error does "
         "not.",
         aspect="error",

@@ -24,6 +24,8 @@ def test_the_pods_get_the_connection_url_from_the_secret_and_need_no_volume(tmp_
     assert "volumeClaimTemplates" not in objects["StatefulSet/caveau"]["spec"]
     # Snapshots need more temporary space than the small volume at /tmp has.
     assert {"name": "data", "mountPath": environment(container)["TMPDIR"]} in container["volumeMounts"]
+    # So does the undo snapshot of a restore, for which the working directory may be read-only.
+    assert {"name": "data", "mountPath": environment(container)["STATE_DIRECTORY"]} in container["volumeMounts"]
     assert {"name": "data", "emptyDir": {}} in spec["volumes"]
 
 

@@ -77,6 +77,8 @@ class Node(Server):
         await eventually(lambda: self.core.namespaces is not None and self.core.namespaces.active, 60)
 
     async def run_jobs(self):
+        if hold := getattr(self.core, "restore_hold", None):  # No node serves HTTP, so the first probe finds nothing.
+            await eventually(lambda: not hold.is_holding, 60)
         with self.core.problems.job("maintenance", "encryption keys").attempt("the maintenance has failed"):
             await maintain(self.core.seal)
         if hasattr(schedules := self.core.schedules, "runners"):

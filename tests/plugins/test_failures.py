@@ -21,6 +21,7 @@ from caveau.plugins.errors import PluginNotStarted
 from caveau.plugins.process import PluginProcess, ProcessPool
 from caveau.plugins.storage import PluginStorage
 from caveau.server.access.leases.leases import Leases
+from caveau.server.maintenance.snapshots import hold
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore
 from caveau.tests.plugins.building import rooms
@@ -397,3 +398,23 @@ asyncio.run(main())
     monkeypatch.setattr(tempfile, "tempdir", str(socket_directory))
     await (await PluginProcess.start(spec)).stop()
     assert await asyncio.to_thread(os.listdir, socket_directory) == []
+
+
+async def test_a_restored_copy_holds_back_the_initialization_and_rollbacks(server, monkeypatch):
+    with pytest.raises(CaveauError, match="has failed"):
+        await server.call("read", "rooms/key/unsendable")
+    starts = (await server.call("read", "rooms/counts")).data["starts"]
+    await server.tenant.store.change({hold.INSTANCE_KEY: hold.OwnInstance("copy", held_for="https://original").dump()})
+    await server.seal()
+    monkeypatch.setattr(engines, "ROLLBACK_INTERVAL_SECONDS", 0.02)
+    await server.unseal()
+    with pytest.raises(CaveauError, match="exited before it responded"):
+        await server.call("read", "rooms/fail/exit")
+    assert (await server.call("read", "rooms/counts")).data["starts"] == starts
+    assert len(keys(await server.plain())) == 2  # a restart normally rolls them back
+    await server.call("delete", "sys/storage/restore-hold")
+
+    async def is_initialized():
+        return (await server.call("read", "rooms/counts")).data["starts"] > starts
+
+    await eventually(is_initialized)

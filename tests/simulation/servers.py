@@ -146,10 +146,10 @@ class Node:
 class ThreeServers:
     """The voters ``a``, which is the first leader, ``b`` and ``c``."""
 
-    def __init__(self, folder: Path, session: aiohttp.ClientSession, extra_config: str) -> None:
+    def __init__(self, folder: Path, session: aiohttp.ClientSession, extra_config: str, names: str = "abc") -> None:
         self._folder, self._session, self._extra_config = folder, session, extra_config
         self.nodes: dict[str, Node] = {}
-        for name in "abc":
+        for name in names:
             self.add_spare(name)
 
     def add_spare(self, name: str) -> Node:
@@ -168,7 +168,7 @@ class ThreeServers:
         await self.unseal("a")
         await self.leader()
         await a.write("sys/storage/raft/autopilot/configuration", server_stabilization_time="1s")
-        for name in "bc":
+        for name in [*self.nodes][1:]:
             await self.start(name)
 
         async def all_vote() -> bool:
@@ -208,7 +208,7 @@ class ThreeServers:
 
 @asynccontextmanager
 async def three_servers(
-    folder: Path, *, seconds_ago: float = 0.0, extra_config: str = ""
+    folder: Path, *, seconds_ago: float = 0.0, extra_config: str = "", names: str = "abc"
 ) -> AsyncIterator[ThreeServers]:
     logger, handler = logging.getLogger("caveau"), _LogByNode()
     level = logger.level
@@ -217,7 +217,7 @@ async def three_servers(
     # These concern the whole process.
     with patch.object(process, "print_line"), patch.object(process.memory, "tune_gc"):
         async with aiohttp.ClientSession(connector=aiohttp.TCPConnector(force_close=True)) as session:
-            servers = ThreeServers(folder, session, extra_config)
+            servers = ThreeServers(folder, session, extra_config, names)
             servers.skip(-seconds_ago)
             try:
                 await servers.form()

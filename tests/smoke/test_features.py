@@ -131,9 +131,11 @@ END
     ),
     "snapshots": (
         """caveau kv put secret/saved a=old; caveau operator raft snapshot save a.snap; caveau kv put secret/saved a=new
-        caveau operator verify -config=/etc/caveau/caveau.hcl a.snap; caveau operator raft snapshot restore a.snap
+        caveau operator verify -config=/etc/caveau/caveau.hcl a.snap
+        output=$(caveau operator raft snapshot restore a.snap 2>&1); undo=${output#* days in }
+        eventually caveau kv get -field=a secret/saved; caveau operator raft snapshot restore ${undo%% *}
         eventually caveau kv get -field=a secret/saved""",
-        "old$",
+        "(?s)old.*new$",
     ),
     "scheduled_snapshots": (
         """schedule=sys/storage/raft/snapshot-auto/config/smoke

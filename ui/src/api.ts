@@ -299,8 +299,9 @@ export async function downloadFile(path: string): Promise<File> {
   return new File([await response.blob()], name);
 }
 
-export const uploadFile = async (path: string, content: Blob): Promise<void> =>
-  void (await apiRequest("POST", path, content));
+/** POST a file, and return the response's warnings, which the caller must show. */
+export const uploadFile = async (path: string, content: Blob): Promise<string[]> =>
+  (await apiRequest("POST", path, content, { hiddenWarnings: /^/ })).warnings;
 
 /** POST a change. Warnings that match `hiddenWarnings` are not shown. */
 export const save = <T = Data>(path: string, body: Data, hiddenWarnings?: RegExp): Promise<ApiResponse<T>> =>

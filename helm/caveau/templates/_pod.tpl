@@ -76,6 +76,9 @@
 {{- /* Snapshots of a database are staged in temporary files, for which the volume at /tmp is too small. */}}
 - name: TMPDIR
   value: {{ include "caveau.data" . | quote }}
+{{- /* A restore saves the data that it replaces here. The working directory may be read-only. */}}
+- name: STATE_DIRECTORY
+  value: {{ include "caveau.data" . | quote }}
 {{- end }}
 {{- with $server.logLevel }}
 - name: VAULT_LOG_LEVEL

@@ -10,7 +10,7 @@ from ....storage.transaction import Transaction
 MIN_PAUSE_SECONDS, _MAX_PAUSE_SECONDS, _PAUSE_SECONDS_PER_BYTE = 300.0, 86400.0, 1800.0 / (1 << 20)
 
 _ROUTINE_KEY = re.compile(
-    r"core/(anomalies/|clients/|clock$|snapshots/status/|webhooks/events/)"
+    r"core/(anomalies/|clients/|clock$|instance/|snapshots/status/|webhooks/events/)"
     r"|namespaces/[^/]+/("
     r"identity/(machine-report|oidc/code/|refresh-)"
     r"|sys/(cubbyhole|expire|intent|lease|lockout|token/(accessor|anchor|ending|entity|id|parent|visited))/)"

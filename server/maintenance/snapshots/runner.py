@@ -30,6 +30,7 @@ from ...seal.root_key import RECOVERY_KEY, STORED_ROOT
 from ...seal.unseal import SealCore
 from .changes import MIN_PAUSE_SECONDS, Changes, pause_after
 from .disk_calls import call_on_disk
+from .hold import RestoreHold
 from .records import STATUS_PREFIX, UNKNOWN_KEYS, Schedule, Status
 from .retention import Retention
 from .target import LATEST_SUFFIX, LocalDirectory, Target, file_name, is_mounted, is_regular, time_in_name
@@ -44,6 +45,7 @@ _MAX_RECORDED_FAILURES = 10
 _BACKOFF = Backoff(300.0, 3600.0)  # after a failure, unless the interval is shorter
 _MAX_SLEEP_SECONDS = 60.0  # the longest sleep, because the wall clock may be changed
 _SHORT_SLEEP_SECONDS = 5.0  # while a disk is awaited, and on local storage, where checking the keys is cheap
+_HELD_SLEEP_SECONDS = 1.0  # the first probe of a hold usually takes less
 _MOUNT_GRACE_SECONDS = 90.0  # at boot, the server can be ready before a disk is mounted
 
 
@@ -57,6 +59,8 @@ class Services(NamedTuple):
     changes: Changes
     metrics: Metrics
     on_status: Callable[[Schedule, Status], None]
+    hold: RestoreHold
+    lockdown_time: float  # 0 if there has been none
 
 
 async def read_keys(seal: SealCore) -> str:
@@ -80,6 +84,7 @@ class Runner:
         """What the last snapshot has. After an unseal this is unknown, which counts as a change."""
         self._paused_until = -inf  # for latest snapshots, on the monotonic clock
         self._mount_deadline = -inf  # on the monotonic clock
+        self._was_held = False  # in the last round
         self._needs_examination = False
         self._needs_pruning = False  # after a start, and when a pause ends
         self._has_skipped_pruning = False  # after a snapshot, because of a pause
@@ -103,6 +108,8 @@ class Runner:
             await tasks.wait_at_most(self._seconds_until_next_round(), self.wakeup)
 
     def _seconds_until_next_round(self) -> float:
+        if self._was_held:
+            return _HELD_SLEEP_SECONDS
         if self._mount_deadline > -inf:
             return _SHORT_SLEEP_SECONDS
         longest = _SHORT_SLEEP_SECONDS if self._writer.own else _MAX_SLEEP_SECONDS
@@ -119,7 +126,8 @@ class Runner:
             self.round_finished.set()
 
     async def _run_round(self, schedule: Schedule) -> None:
-        if await self._awaits_disk(schedule):
+        self._was_held = self._services.hold.is_holding
+        if self._was_held or await self._awaits_disk(schedule):
             return
         if self._needs_examination and not self._is_pruning_paused:
             await self._examine(schedule)
@@ -252,6 +260,7 @@ class Runner:
             is_misdated = self._clock.is_in_doubt and name < replaced
             if replaced not in ("", name) and not (is_misdated or self._health.has("lost_writes")):
                 await self._retention.delete(schedule, destination, replaced, self._cluster_id)
+            await self._delete(schedule, destination, self._leaked_latest(schedule))
         except Exception as error:
             _log.error("the latest snapshot of %r could not be replaced: %s", schedule.name, error,
                        exc_info=not isinstance(error, CaveauError))  # fmt: skip
@@ -260,6 +269,14 @@ class Runner:
             self._paused_until = self._clock.monotonic() + pause
             return replace(status, latest_error=str(error), latest_errors=errors)
         return replace(status, latest_error="", latest_errors=0)
+
+    def _leaked_latest(self, schedule: Schedule) -> list[str]:
+        """Return the latest snapshots from before the last lockdown. Those that a restore or an interruption has left
+        behind would otherwise stay for ``retain`` intervals."""
+        lockdown_time, files = self._services.lockdown_time, self._retention.of(schedule.name).files
+        if lockdown_time > self._clock.time():  # the clock was wrong, so the times say nothing
+            return []
+        return [name for name in files if name.endswith(LATEST_SUFFIX) and time_in_name(name) <= lockdown_time]
 
     async def _take_snapshot(self, schedule: Schedule) -> Status:
         """Take a snapshot and return the schedule's new status, which records any failure."""
@@ -376,6 +393,8 @@ class Runner:
         try:
             if replaced_latest:
                 await self._delete(schedule, destination, [replaced_latest])
+            if is_regular(newest):
+                await self._delete(schedule, destination, self._leaked_latest(schedule))
             if schedule.retain:
                 own = await self._survey(schedule, destination)
                 await self._delete(schedule, destination, self._retention.expired(schedule, own, newest))

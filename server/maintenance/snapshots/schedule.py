@@ -21,6 +21,7 @@ from ....storage.repair.location import location_of
 from ....storage.store import Store, Transaction
 from ...seal.unseal import SealCore
 from .changes import Changes
+from .hold import RestoreHold
 from .ledger import read_ledger
 from .records import (
     CARRYOVER_KEY,
@@ -47,9 +48,11 @@ _GRACE_SECONDS = 600.0  # until a snapshot that has become due can be overdue
 class Schedules:
     """Holds all schedules. Runs on the active node while it is unsealed."""
 
-    def __init__(self, snapshots: Callable[[], ServerSnapshots], seal: SealCore, metrics: Metrics) -> None:
+    def __init__(
+        self, snapshots: Callable[[], ServerSnapshots], seal: SealCore, metrics: Metrics, hold: RestoreHold
+    ) -> None:
         self._snapshots, self._seal, self._clock, self._metrics = snapshots, seal, seal.clock, metrics
-        self._health, self._problems = seal.barrier.health, seal.problems
+        self._health, self._problems, self._hold = seal.barrier.health, seal.problems, hold
         self.writer = writer = SnapshotWriter(snapshots, seal)
         self._services: Services | None = None  # set while the server is unsealed
         self.runners: dict[str, Runner] = {}
@@ -77,10 +80,14 @@ class Schedules:
 
     async def load(self, store: Store) -> None:
         """Load the schedules, before anyone can change them."""
+        from ...access.leases.lease import LOCKDOWN_TIME_KEY  # a sealed server does not import the leases
+
         store.observe_commit = self._observe_commit
+        lockdown_time = float(await get_intact(store, LOCKDOWN_TIME_KEY) or 0)
         self._services = services = Services(
-            self._seal, store, self.writer, self.retention, self._changes, self._metrics, self._report
-        )
+            self._seal, store, self.writer, self.retention, self._changes, self._metrics, self._report, self._hold,
+            lockdown_time,
+        )  # fmt: skip
         await self.restore_report.load(store)
         configured, changed = await store.list(CONFIG_PREFIX), dict[str, bytes | None]()
         for name in sorted({*configured, *await recorded_names(store)}):
@@ -236,6 +243,8 @@ class Schedules:
         while (runner := self.runners.get(name)) and runner.status is status:
             if self._task is None or self._task.done():
                 return
+            if reason := self._hold.reason:
+                raise StoreError(reason)
             runner.round_finished.clear()
             await runner.round_finished.wait()
         if runner and runner.status.error:
@@ -275,6 +284,8 @@ class Schedules:
         return f"a snapshot is overdue, so its destination may not be responding: {last}"
 
     def _is_overdue(self, runner: Runner) -> bool:
+        if self._hold.has_held_within(_GRACE_SECONDS):
+            return False
         # A jump of the clock is a problem of its own, and would make a healthy schedule look overdue.
         if self._clock.is_in_doubt or self._clock.monotonic() < self._grace_ends.get(runner.schedule.name, inf):
             return False

@@ -37,6 +37,7 @@ from ....storage.snapshots.verification import verify_snapshot
 from ...mounts.layout import ENTITY_INDEX_KEY, NO_NAMESPACES
 from ...seal.root_key import SEAL_CONFIG, STORED_ROOT, UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
+from ..lockdown import LOCKDOWN_ID_KEY
 from .comparison import (
     LOCKDOWN,
     DecryptedView,
@@ -46,11 +47,14 @@ from .comparison import (
     schedules_to_keep,
     undone_by,
 )
+from .hold import INSTANCE_KEY
+from .local_copies import LocalCopies
 from .local_directories import directory_id
 from .lost_leases import LostLeases
 from .records import CONFIG_PREFIX, Schedule, void_ledgers
 from .restore_report import REPORT_KEY, RestoreReport
 from .state_copy import StateCopy, open_in_thread, run_to_end, stream_archive
+from .undo import save_undo
 
 _log = logging.getLogger("caveau.server.snapshots.server_snapshots")
 
@@ -59,9 +63,10 @@ _LOCAL_ADDRESSES = "127.0.0.1", "::1", "::ffff:127.0.0.1"  # Istio's sidecar for
 Authorize = Callable[[], Awaitable[None]]
 
 NODE_DATA_PREFIX = "core/raft/"
-_NOT_RESTORED = dict.fromkeys((NO_NAMESPACES, REPORT_KEY, ENTITY_INDEX_KEY))
+NOT_RESTORED = dict.fromkeys((NO_NAMESPACES, REPORT_KEY, ENTITY_INDEX_KEY, INSTANCE_KEY, LOCKDOWN_ID_KEY))
 """Namespaces may have been created after the snapshot, and their clients must not be routed to the root namespace. The
-report describes an earlier restore. The storage may have lost entries of the token index before the snapshot."""
+report describes an earlier restore. The storage may have lost entries of the token index before the snapshot. A copy
+must differ from its original, and the snapshot's lockdown must not delete the undo snapshot."""
 _RESTORE_COPIES = 2
 """A local store writes restored data twice: to its log, and to its file."""
 _OLD_SHARES_MESSAGE = (
@@ -97,19 +102,20 @@ class ServerSnapshots:
         on_restored: Callable[[Mapping[str, Any]], Awaitable[None]],
         report: RestoreReport,
         ledger_lock: asyncio.Lock,
-        ledger_entries: Callable[[Mapping[str, Any]], Mapping[str, bytes]],
+        kept_entries: Callable[[Mapping[str, Any]], Mapping[str, bytes]],
         unstored_abandoned: dict[str, bytes],
+        copies: LocalCopies | None,
     ) -> None:
         """A restore replaces the data between the calls of ``suspend`` and ``resume``.
 
         ``on_restored`` then receives the metadata of the snapshot. For ``unstored_abandoned``, see ``LostLeases``.
-        ``ledger_entries`` returns what the schedules write back into a snapshot with this metadata. They store no file
-        while ``ledger_lock`` is held.
+        ``kept_entries`` returns what the server writes back into a snapshot of its cluster with this metadata. The
+        schedules store no file while ``ledger_lock`` is held. Without ``copies``, a restore has no undo.
         """
         self._seal, self._is_sealed, self._is_leader = seal, is_sealed, is_leader
         self._suspend, self._resume = suspend, resume
-        self._report, self._ledger_lock, self._ledger_entries = report, ledger_lock, ledger_entries
-        self._unstored_abandoned = unstored_abandoned
+        self._report, self._ledger_lock, self._kept_entries = report, ledger_lock, kept_entries
+        self._unstored_abandoned, self._copies = unstored_abandoned, copies
         self._on_data_replaced, self._on_restored = on_data_replaced, on_restored
 
     @property
@@ -133,24 +139,17 @@ class ServerSnapshots:
         The snapshot has the state at the time of this call, without later commits. All entries are verified first. If
         any are damaged, the metadata marks the snapshot as incomplete. Raises StoreError, InvalidRequest or Sealed.
         """
-        seal, barrier = self._seal, self._seal.barrier
-        store = self.store
+        barrier, store = self._seal.barrier, self.store
         if self._is_sealed():
             raise Sealed
         await barrier.check_keyring()
         await barrier.health.heal()
-        for key in UNENCRYPTED_KEYS:
-            if barrier.health.has("entry", key):  # such a snapshot could never be unsealed
-                raise CorruptEntry(key)
+        self._check_can_unseal()
         file = store.data_file() if isinstance(store, HasDataFile) else None
         active_key, seal_sums = barrier.keyring.active_term.key, _sums_sealer(barrier)
         rows = await self._open_rows()
-
-        def verify() -> tuple[Survey, bool, dict[str, int]]:
-            return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages(), rows.commit_counter()
-
         try:
-            contents, damaged_pages, commits = await run_to_end(verify)
+            contents, damaged_pages, commits = await run_to_end(partial(_verify_rows, rows, barrier))
             for key in contents.damaged[:MAX_FINDINGS_PER_KIND]:
                 with suppress(DamagedFile):
                     await barrier.check_entry(key)
@@ -166,6 +165,36 @@ class ServerSnapshots:
         if (contents.damaged or damaged_pages) and (is_healed or has_other_keys):
             await asyncio.to_thread(rows.close)
             return await self.save()
+        meta = self._describe(rows, contents, damaged_pages, commits)
+        if reason := incomplete_reason(meta):
+            _log.warning("%s; run `caveau operator verify`", reason)
+        return meta, stream_archive(rows, contents, meta, seal_sums)
+
+    async def _save_suspended(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
+        """Like ``save``, for a suspended server. Nothing is healed, because that would wait for the seal lock."""
+        barrier = self._seal.barrier
+        await barrier.check_keyring()
+        self._check_can_unseal()
+        seal_sums, rows = _sums_sealer(barrier), await self._open_rows()
+        try:
+            contents, damaged_pages, commits = await run_to_end(partial(_verify_rows, rows, barrier))
+        except BaseException:
+            asyncio.get_running_loop().run_in_executor(None, rows.close)
+            raise
+        meta = self._describe(rows, contents, damaged_pages, commits)
+        return meta, stream_archive(rows, contents, meta, seal_sums)
+
+    def _check_can_unseal(self) -> None:
+        """Raise CorruptEntry if a snapshot could never be unsealed."""
+        for key in UNENCRYPTED_KEYS:
+            if self._seal.barrier.health.has("entry", key):
+                raise CorruptEntry(key)
+
+    def _describe(
+        self, rows: StoredRows, contents: Survey, damaged_pages: bool, commits: dict[str, int]
+    ) -> dict[str, Any]:
+        """Return the metadata of a snapshot."""
+        seal = self._seal
         meta: dict[str, Any] = {
             "time": rfc3339(seal.clock.time()),
             "index": rows.index,
@@ -175,12 +204,11 @@ class ServerSnapshots:
         }
         if commits:  # tells ``operator repair`` whether the snapshot is newer than the files that it salvages
             meta["commits"] = commits
-        if location := location_of(store):  # see ``rollback.py``
+        if location := location_of(self.store):  # see ``rollback.py``
             meta["directory"] = directory_id(location)
         if contents.damaged or damaged_pages:
             meta |= {"incomplete": True, "damaged_entries": len(contents.damaged), "damaged_pages": damaged_pages}
-            _log.warning("%s; run `caveau operator verify`", incomplete_reason(meta))
-        return meta, stream_archive(rows, contents, meta, seal_sums)
+        return meta
 
     async def _open_rows(self) -> StoredRows:
         """Open the current state, which the caller must close.
@@ -214,7 +242,7 @@ class ServerSnapshots:
     async def restore(
         self, content: AsyncIterator[bytes], authorize: Authorize | None, *, force: bool, allow_incomplete: bool = False
     ) -> list[str]:
-        """Verify the snapshot in ``content``, replace the whole store with it, and return what that has undone.
+        """Verify the snapshot in ``content``, replace the whole store with it, and return messages about the effects.
 
         Without ``force``, the snapshot must come from this server or its cluster, and must be newer than the last
         lockdown and the last change of the unseal keys. During the switch, the server responds as if it were sealed. It
@@ -249,14 +277,14 @@ class ServerSnapshots:
             for schedule in kept:
                 undone.pop(f"schedule {schedule.name}", None)
             await asyncio.to_thread(remove_gradually, archive)
-            if isinstance(self.store, HasDataFile):  # the store cannot give up halfway without failing other writes
-                await asyncio.to_thread(_check_space_for_restore, unpacked.state)
+            await asyncio.to_thread(self._check_space_for_restore, unpacked.state)
             lost = LostLeases(DecryptedView(seal.physical, seal.barrier), self._unstored_abandoned)
             async with self._ledger_lock:
                 if authorize is None:
                     await self._initialize_from(unpacked)
+                    undo = []
                 else:
-                    await self._restore(unpacked, authorize, {**self._report.undone, **undone}, lost, kept)
+                    undo = await self._restore(unpacked, authorize, {**self._report.undone, **undone}, lost, kept)
             seal.barrier.health.clear_damage()
             await self._on_restored(unpacked.meta)
             _log.warning("all data was replaced with the snapshot taken at %r", unpacked.meta.get("time"))
@@ -266,7 +294,13 @@ class ServerSnapshots:
                 _log.warning("the server can now be unsealed only with the unseal keys from the time of the snapshot")
         if seal.sealed:
             await seal.auto_unseal()
-        return [*undone.values(), *(_KEPT_MESSAGE % schedule.name for schedule in kept), *lost.warnings()]
+        return [*undone.values(), *(_KEPT_MESSAGE % schedule.name for schedule in kept), *lost.warnings(), *undo]
+
+    def _check_space_for_restore(self, state: Path) -> None:
+        """Raise RequestTooLarge in advance, because a local store cannot give up halfway without failing others."""
+        if isinstance(self.store, HasDataFile):
+            with rejecting_if_full(state.parent):
+                check_free_space(state, _RESTORE_COPIES * state.stat().st_size)
 
     async def _check_complete(self, archive: Archive) -> None:
         """Raise InvalidRequest if a snapshot is marked as incomplete, or has an entry that does not decrypt.
@@ -303,21 +337,31 @@ class ServerSnapshots:
 
     async def _restore(
         self, archive: Archive, authorize: Authorize, report: Mapping[str, str], lost: LostLeases, kept: list[Schedule]
-    ) -> None:
-        """Switch the store to the state of a verified snapshot. See ``restore`` for ``authorize``."""
+    ) -> list[str]:
+        """Switch the store to a verified snapshot, and return the message about its undo, if the server keeps one."""
         # These are part of the new data, because the switch may seal the server, the power may fail right after it,
         # and any node may be active next.
         plaintexts = {REPORT_KEY: orjson.dumps(report)} if report else {}
         if is_of_same_cluster(archive, self._seal):
-            plaintexts |= self._ledger_entries(archive.meta)
+            plaintexts |= self._kept_entries(archive.meta)
             plaintexts |= {CONFIG_PREFIX + schedule.name: schedule.dump() for schedule in kept}
         entries = await encrypt_for(archive, self._seal, plaintexts | await lost.compare(archive))
         await _prepare_state(archive, entries)
+        undo: list[str] = []
+
+        async def save_and_switch() -> int:
+            # The server is suspended by now, so no acknowledged write is missing from the undo snapshot.
+            if self._copies is not None:
+                check_space = partial(self._check_space_for_restore, archive.state)
+                undo.append(await save_undo(self._copies, self._save_suspended, check_space))
+            return await lost.around(switch, stored=entries)
+
         async with self.store.restoring(str(archive.state)) as switch, self._seal.lock:
             if self._is_sealed():
                 raise Sealed
             await authorize()
-            await self._switch_data(partial(lost.around, switch, stored=entries), {} if entries else report)
+            await self._switch_data(save_and_switch, {} if entries else report)
+        return undo
 
     async def _switch_data(self, switch: Callable[[], Awaitable[int]], unstored_report: Mapping[str, str]) -> None:
         """Suspend the server, switch the data and resume. Seal the server if its keys do not match the new data."""
@@ -423,7 +467,12 @@ async def _prepare_state(archive: Archive, entries: Mapping[str, bytes]) -> None
         deletions = await void_ledgers(state)
     finally:
         await state.close()
-    await asyncio.to_thread(change_entries, archive.state, {**_NOT_RESTORED, **deletions, **entries})
+    await asyncio.to_thread(change_entries, archive.state, {**NOT_RESTORED, **deletions, **entries})
+
+
+def _verify_rows(rows: StoredRows, barrier: Barrier) -> tuple[Survey, bool, dict[str, int]]:
+    """Return the contents, whether pages are damaged, and the commit counter. This blocks."""
+    return survey(rows, barrier.decrypt, UNENCRYPTED_KEYS), rows.has_damaged_pages(), rows.commit_counter()
 
 
 def _sums_sealer(barrier: Barrier) -> Callable[[bytes], bytes]:
@@ -454,8 +503,3 @@ async def receive(content: AsyncIterator[bytes], path: Path) -> Path:
         async for chunk in content:
             await asyncio.to_thread(file.write, chunk)
     return path
-
-
-def _check_space_for_restore(state: Path) -> None:
-    with rejecting_if_full(state.parent):
-        check_free_space(state, _RESTORE_COPIES * state.stat().st_size)

@@ -22,6 +22,7 @@ from ...maintenance.integrity.copies import FallbackSnapshot
 from ...maintenance.integrity.engine import MAX_KEY_SEARCHES, RepairEngine, Step, UncachedView
 from ...maintenance.integrity.links.scan import referenced_records
 from ...maintenance.integrity.lost_tokens import TOKEN_KEY
+from ...maintenance.snapshots.hold import INSTANCE_PREFIX
 from ...maintenance.snapshots.records import STATUS_PREFIX, is_ledger_key
 from ...mounts.entry_names import EntryNames
 from ...mounts.layout import ENTITY_INDEX_KEY
@@ -34,7 +35,7 @@ from .outcome import Outcome, RepairResult
 PLACEHOLDER = b"lost in a repair"
 """The value of an entry that may have been deleted on purpose, or may be lost. It does not decrypt."""
 _UNVERIFIABLE_KEYS = {*UNENCRYPTED_KEYS, MARKER_KEY}
-_BOOKKEEPING_PREFIXES = (STATUS_PREFIX, CLOCK_KEY, ANOMALIES_PREFIX, KEYRING, ENTITY_INDEX_KEY)
+_BOOKKEEPING_PREFIXES = (STATUS_PREFIX, CLOCK_KEY, ANOMALIES_PREFIX, KEYRING, ENTITY_INDEX_KEY, INSTANCE_PREFIX)
 """The server writes these without any request, so they are no reason to prefer a repair to a restore. The keyring
 changes with its count of encryptions."""
 

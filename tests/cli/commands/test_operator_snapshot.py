@@ -295,9 +295,12 @@ def test_save_and_restore(caveau, files, tmp_path, monkeypatch):
         reading, writing = os.pipe()
         os.write(writing, file.read_bytes())
         os.close(writing)
-        assert caveau("operator", "raft", "snapshot", "restore", f"/dev/fd/{reading}") == (0, "", "")
+        restored = caveau("operator", "raft", "snapshot", "restore", f"/dev/fd/{reading}")
         os.close(reading)
-        assert caveau("kv", "get", "-field=v", "kv/app").out == "before"
+        assert (restored.code, restored.out, caveau("kv", "get", "-field=v", "kv/app").out) == (0, "", "before")
+        (undo,) = [word for word in restored.err.split() if word.endswith(".snap")]
+        assert caveau("operator", "raft", "snapshot", "restore", undo).code == 0
+        assert caveau("kv", "get", "-field=v", "kv/app").out == "after"
         forced = caveau("operator", "raft", "snapshot", "restore", "-force", str(file))
         assert (forced.code, forced.out) == (0, "")
         assert "has the unseal keys from the time of the snapshot" in " ".join(forced.err.split())

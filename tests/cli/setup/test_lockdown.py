@@ -37,6 +37,8 @@ def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key
     assert "'raw/' was disabled" in result.stderr
     assert all(text in result.stdout for text in (new_key, "all tokens were revoked", "\npki/\n"))
     assert not key_file.with_suffix(".key.new").exists()
+    assert not re.search("must trust|fingerprint|/trust/", result.stdout)
+    assert len([*data.glob("snapshots/*.latest.snap")]) <= 1
 
     snapshot = shutil.copy(max(data.glob("snapshots/*.snap"), key=lambda file: file.stat().st_mtime), home.path)
     shutil.rmtree(data)
@@ -134,3 +136,22 @@ def test_a_new_password_names_the_bound_addresses_and_the_disabled_webhooks(home
     output = " ".join(home.setup("-new-password").stdout.split())
     assert "token_bound_cidrs: - 192.0.2.1" in output
     assert "enabled=true: - sys/events/webhooks/chat" in output
+
+
+def test_the_leaked_key_opens_only_regular_snapshots_afterwards(home):
+    state, old_key = home.path / ".local/share/caveau", home.path / "old.key"
+    shutil.copy(home.path / ".config/caveau/unseal.key", old_key)
+    with home.serving():
+        home.log_in()
+        for command in ("save", "restore"):
+            assert home.caveau("operator", "raft", "snapshot", command, "mine.snap").returncode == 0
+    for name in ("data.damaged-20260101T000000Z", "data/damaged-20260101T000000Z"):
+        (state / name).mkdir()
+        shutil.copy(home.path / "mine.snap", state / name)
+    result = home.setup("-lockdown")
+    assert result.returncode == 0, result.stderr
+    assert ("Replace a leaked CA" in " ".join(result.stdout.split()), "must trust" in result.stdout) == (True, False)
+    others = {*state.rglob("*.snap")} - {*state.glob("snapshots/*Z.snap")}
+    assert len([*state.glob("snapshots/*.latest.snap")]) <= 1
+    for file in others:
+        assert "does not open" in home.caveau("operator", "verify", f"-keys-file={old_key}", str(file)).stderr, file

@@ -131,7 +131,8 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 def comparable(response: Any, key: str = "") -> Any:
     """Normalize a response for comparison, masking random values and intentional differences."""
     if isinstance(response, dict):
-        response = {BUILD_KEYS.get(name, name): value for name, value in response.items() if name != "caveau_version"}
+        shared = {name: value for name, value in response.items() if not name.startswith("caveau_")}
+        response = {BUILD_KEYS.get(name, name): value for name, value in shared.items()}
         return {name: comparable(value, key if key in SHARE_FIELDS else name) for name, value in response.items()}
     if isinstance(response, list):
         return [comparable(item, key) for item in response]

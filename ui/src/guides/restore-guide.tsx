@@ -1,13 +1,11 @@
-import { Archive, Download } from "lucide-preact";
+import { Archive } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, downloadFile, post } from "../api";
-import { fetchCapabilities } from "../capabilities";
+import { apiRequest, post } from "../api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
 import { Checkbox } from "../components/checkbox";
-import { saveFile } from "../components/download";
 import { EmptyState } from "../components/empty-state";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
@@ -15,7 +13,7 @@ import { Steps } from "../components/steps";
 import { Table } from "../components/table";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
-import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH, SNAPSHOT_PATH } from "../operations/paths";
+import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH } from "../operations/paths";
 import { RestoredMachines } from "../operations/restored-machines";
 import { navigate } from "../router";
 
@@ -127,12 +125,6 @@ function ConfirmForm({
   onRestored,
 }: ConfirmProps): JSX.Element {
   const [allowIncomplete, setAllowIncomplete] = useState(false);
-  const mayDownload = useQuery(() => fetchCapabilities(SNAPSHOT_PATH), []).value?.(SNAPSHOT_PATH, "read");
-  const download = {
-    label: "Download the current data first",
-    icon: Download,
-    action: () => downloadFile(SNAPSHOT_PATH).then(saveFile),
-  };
   const restore = async (): Promise<void> => {
     await post(SCHEDULED_RESTORE_PATH, { schedule, file, allow_incomplete: allowIncomplete });
     onRestored();
@@ -145,13 +137,13 @@ function ConfirmForm({
       hideSubmit={incomplete && !allowIncomplete}
       onCancel={onBack}
       cancelLabel="Back"
-      extraActions={mayDownload ? [download] : []}
     >
       <p>
         <strong>
           All changes since {formatDateTime(time)} ({formatTimeAgo(time)}) will be lost
         </strong>
-        , including changes to secrets, users, passwords and permissions.
+        , including changes to secrets, users, passwords and permissions. The server keeps the current data in a file
+        for 30 days, if it can.
       </p>
       <RestoredMachines />
       <p class="quiet">

@@ -5,6 +5,7 @@ import { uploadFile } from "../api";
 import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
+import { WarningList } from "../components/warning-list";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SNAPSHOT_PATH } from "./paths";
 import { RestoredMachines } from "./restored-machines";
@@ -28,18 +29,19 @@ export function RestoreSnapshotButton(): JSX.Element {
 /** Lets the user choose a snapshot file, shows its age, and uploads it on confirmation. */
 function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element {
   const [snapshot, setSnapshot] = useState<SnapshotFile | null>(null);
-  const [restored, setRestored] = useState(false);
+  const [effects, setEffects] = useState<string[] | null>(null);
   const id = useId();
   const handleFile = async (file: File | undefined): Promise<void> =>
     setSnapshot(file ? { file, time: await readSnapshotTime(file) } : null);
   const stateDescription = snapshot?.time ? `the snapshot from ${formatDateTime(snapshot.time)}` : "the snapshot";
-  if (restored) {
+  if (effects) {
     return (
       <>
         <p role="status">
           The server has been restored to {stateDescription}. You may have to log in again, using the password you had
           when the snapshot was taken.
         </p>
+        <WarningList warnings={effects} />
         <div class="buttons">
           <Button label="Continue" kind="main" onClick={() => location.reload()} />
         </div>
@@ -47,8 +49,7 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
     );
   }
   const restore = async (): Promise<void> => {
-    if (snapshot) await uploadFile(SNAPSHOT_PATH, snapshot.file);
-    setRestored(true);
+    if (snapshot) setEffects(await uploadFile(SNAPSHOT_PATH, snapshot.file));
   };
   return (
     <Form submitLabel="Replace all data" danger hideSubmit={!snapshot} action={restore} onCancel={onClose}>
@@ -70,8 +71,8 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
               : "the snapshot was taken"}{" "}
             will be lost
           </strong>
-          , including changes to secrets, users, passwords and permissions. If you might need them, take a snapshot
-          first.
+          , including changes to secrets, users, passwords and permissions. The server keeps the current data in a file
+          for 30 days, if it can.
         </p>
       ) : (
         <p>

@@ -23,7 +23,7 @@ DAY = 86400
 
 @pytest.fixture
 async def server(request, tmp_path):
-    async with on_disk(getattr(request, "param", "sqlite"), tmp_path / "data", api_addr="https://pi:8200") as server:
+    async with on_disk(getattr(request, "param", "sqlite"), tmp_path / "data") as server:
         await configure(server, **local(tmp_path / "out", interval=DAY, retain=2, keep_latest=True))
         await take_due_snapshots(server)
         yield server
@@ -105,6 +105,7 @@ async def test_logins_and_renewals_are_no_change_but_a_removed_credential_is(ser
 
 
 async def test_a_machines_report_is_no_change(server, after):
+    await server.call("update", "sys/config/address", {"address": "https://pi:8200"})
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await put(server, "nas/app", "new")
     credentials = await redeem(server, await add(server, grants={"kv-v2/nas/": "reader"}))
