@@ -31,15 +31,23 @@ async function loadWithRetry<T>(load: () => Promise<T>, isWanted: () => boolean)
   }
 }
 
+/** Return the same object for as long as `value` has the same contents. */
+function useStable<T>(value: T): T {
+  const ref = useRef(value);
+  if (!isSameValue(ref.current, value)) ref.current = value;
+  return ref.current;
+}
+
 /**
  * Run `load` on mount, and again when `deps` or the user's permissions change or `reload` is called. It may run more
  * often than that, so it must not change anything, and never generate or consume a credential. Arrays and objects
  * in `deps` are compared by their contents.
+ *
+ * A change of `reloadKey` acts like `reload`: the value stays while it loads, and so do the dialogs that depend on it.
  */
-export function useQuery<T>(load: () => Promise<T>, deps: unknown[]): Query<T> {
-  const subjectRef = useRef(deps);
-  if (!isSameValue(subjectRef.current, deps)) subjectRef.current = deps;
-  const subject = subjectRef.current;
+export function useQuery<T>(load: () => Promise<T>, deps: unknown[], reloadKey?: unknown): Query<T> {
+  const subject = useStable(deps);
+  const revision = useStable(reloadKey);
   const latestLoad = useRef(load);
   latestLoad.current = load;
   const [state, setState] = useState<{ subject?: object; value?: T; error?: Error }>({});
@@ -58,7 +66,7 @@ export function useQuery<T>(load: () => Promise<T>, deps: unknown[]): Query<T> {
     return () => {
       isCurrent = false;
     };
-  }, [subject, reloadCount]);
+  }, [subject, revision, reloadCount]);
   const reload = useCallback(() => setReloadCount((count) => count + 1), []);
   useEffect(() => onPermissionsChanged(reload), [reload]);
 
