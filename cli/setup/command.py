@@ -363,6 +363,8 @@ def _start(
 def _back_up(site: Site, server: PrivateServer, disk: BackupDisk, cluster_id: str) -> None:
     disk.prepare(site, cluster_id)
     with recovery.root_access(site, server):
+        if server.admin.is_held():
+            raise CommandError(f"{_HELD_TASK} Then run the setup again with only -backup-disk.")
         file = disk.take_snapshot(site, server.admin.client)
     print(f"\nSaved and verified {file}\nTo restore it, you need the unseal key. Do not store the key on that disk.\n")
 

@@ -46,8 +46,11 @@ async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes |
     return changes, True
 
 
-def wait(site: Site, runner: Service, since: float, is_held: Callable[[], bool] = lambda: False) -> bool:
-    """Wait for a snapshot that was stored after the Unix time ``since``, and return whether there is one."""
+def wait(site: Site, runner: Service, since: float, is_held: Callable[[], bool]) -> bool:
+    """Wait for a snapshot that was stored after the Unix time ``since``, and return whether there is one.
+
+    A restored copy that ``is_held`` stores none.
+    """
     deadline = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with suppress(OSError):  # an old snapshot has just been deleted
@@ -64,10 +67,10 @@ def repeat(site: Site, admin: AdminClient, runner: Service) -> None:
     with suppress(ClientError):
         settings = admin.client.request_data("GET", _PATH)
         # A snapshot that is still in progress would be mistaken for the new one.
-        if settings["path_prefix"] == str(site.snapshots) and wait(site, runner, 0.0):
+        if settings["path_prefix"] == str(site.snapshots) and wait(site, runner, 0.0, admin.is_held):
             since = time.time()
             admin.client.write(_PATH, {})
-            wait(site, runner, since)
+            wait(site, runner, since, admin.is_held)
 
 
 def wait_for_current_keys(client: Client) -> list[str]:

@@ -5,10 +5,14 @@ from __future__ import annotations
 import json
 import tarfile
 import time
+from dataclasses import replace
 from pathlib import Path
 
+import hvac
 import pytest
 from caveau.framework.totp import Totp
+from caveau.tests.clients.conftest import log_in
+from caveau.tests.support.peers import CAVEAU, server_at
 from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -95,6 +99,26 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     assert "You may have to log in" in page.text
     page.click("Continue")
     page.wait_for_text("Restore a snapshot")
+
+
+def test_a_restore_names_its_undo_snapshot(chromium, tmp_path):
+    config = 'ui = true\nstorage "sqlite" { path = "$HOME/data" }\n'
+    config += 'listener "tcp" {\n address = "127.0.0.1:$PORT"\n tls_disable = true\n}'
+    with server_at(tmp_path, CAVEAU, config) as server:
+        client = hvac.Client(url=server.address)
+        init = client.sys.initialize(1, 1)
+        client.sys.submit_unseal_keys(init["keys"])
+        client.token = init["root_token"]
+        (file := tmp_path / "a.snap").write_bytes(client.sys.take_raft_snapshot().content)
+        assert client.sys.restore_raft_snapshot(file.read_bytes()).status_code == 204  # as Vault's clients expect
+        client.adapter.close()
+        log_in(chromium, replace(server, token=client.token))
+        chromium.click("Snapshots")
+        chromium.click("Restore a snapshot")
+        chromium.upload("File", file)
+        chromium.click("Replace all data")
+        chromium.wait_for_text("You may have to log in")
+        assert sum(undo.name in chromium.text for undo in tmp_path.glob("data/*before-restore-*")) == 1
 
 
 def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):

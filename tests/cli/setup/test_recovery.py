@@ -124,3 +124,16 @@ def test_a_key_that_was_moved_off_the_disk_is_not_asked_for(home):
     config.write_text(config.read_text().replace(str(key), str(stick)))
     result = home.setup()
     assert (result.returncode, key.exists(), str(key) in result.stdout) == (0, False, False), result.stderr
+
+
+@pytest.mark.long
+def test_a_restore_next_to_the_running_original_says_that_the_copy_waits(home, tmp_path_factory):
+    copy, key = tmp_path_factory.mktemp("copy"), (home.path / ".config/caveau/unseal.key").read_text()
+    command = [*home.program, "setup", "-yes", f"-port={free_port()}", f"-restore={home.path / 'test.snap'}"]
+    with home.serving():
+        assert home.log_in().returncode == 0
+        assert home.caveau("operator", "raft", "snapshot", "save", "test.snap").returncode == 0
+        environment = {"HOME": str(copy), "PATH": os.environ["PATH"]}
+        result = subprocess.run(command, env=environment, input=key, capture_output=True, text=True)
+    assert (result.returncode, "The original server is still running" in result.stdout) == (0, True), result
+    assert not [*copy.glob(".local/share/caveau/snapshots/*.snap")]
