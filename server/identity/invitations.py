@@ -14,9 +14,9 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import Annotated, Any, Final
 
-from ...framework import Field, Params, delete, update
+from ...framework import Field, Params, delete, read, update
 from ...framework.clock import Clock, rfc3339
-from ...framework.errors import InvalidCredentials, InvalidRequest, existing
+from ...framework.errors import InvalidCredentials, InvalidRequest, NotFound, existing
 from ...framework.wire import MAP
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import random_id
@@ -97,15 +97,19 @@ class Invitations:
         invitation = await identity.invitations.get(self._identity.view(req), entity_id) if well_formed else None
         if invitation is None or not hmac.compare_digest(invitation.token_hash, _hash(token)):
             raise InvalidRequest(_INVALID_MESSAGE)
+        return entity_id, invitation, await self.usable_mount(req, entity_id, invitation)
+
+    async def usable_mount(self, req: CoreRequest, entity_id: str, invitation: Invitation) -> Mount:
+        """Return the auth mount of an invitation. Raises InvalidRequest if the invitation can no longer be used."""
         for issuer in invitation.issuers:  # the issuer has seen the link, and could otherwise keep it for later
             namespace, _, issuer_id = issuer.split(":", 2)
             if issuer != await self._issuer(req, namespace, issuer_id):
                 raise InvalidRequest(_INVALID_MESSAGE)
-        entity = await identity.entities.get(self._identity.view(req), entity_id)
+        entity = await self._identity.entities.get(self._identity.view(req), entity_id)
         if entity is not None and not entity.disabled and self._clock.time() < invitation.expire_time:
             for login in await self._accounts.logins(req, entity, former=False):
                 if login.mount and (login.accessor, login.username) == (invitation.mount_accessor, invitation.username):
-                    return entity_id, invitation, login.mount
+                    return login.mount
         raise InvalidRequest(_INVALID_MESSAGE)
 
 
@@ -153,6 +157,15 @@ class InvitationRoutes(RouteGroup):
             await self._add_passkey(req, entity_id, invitation, mount, p)
         self.identity.invitations.delete(self.identity.view(req), entity_id)
         return _format_account(req, invitation, mount)
+
+    @read("entity/id/{id}/invitation", not_in_vault=True)
+    async def read_invitation(self, req: CoreRequest, p: EntityId) -> dict[str, Any]:
+        """Read the account and the expiry time of an entity's pending invitation. The token is not stored."""
+        invitation = existing(await self.identity.invitations.get(self.identity.view(req), p.id))
+        try:
+            return _format_account(req, invitation, await self.invitations.usable_mount(req, p.id, invitation))
+        except InvalidRequest:
+            raise NotFound from None
 
     @delete("entity/id/{id}/invitation", loses="details", restricts=True, not_in_vault=True)
     async def withdraw_invitation(self, req: CoreRequest, p: EntityId) -> None:

@@ -30,7 +30,7 @@ from .records import Entity, display_policies
 from .recovery import Need, Recovery, report
 from .store import IdentityStore
 
-_USERNAME_PATTERN: Final = re.compile(r"\w(?:[\w.@-]{0,126}\w)?", re.ASCII)
+_USERNAME_PATTERN: Final = re.compile(r"\w(?:[\w.-]{0,126}\w)?", re.ASCII)
 _MAX_GROUPS: Final = 100
 _MAX_POLICY_NAME_ATTEMPTS: Final = 100
 
@@ -83,7 +83,7 @@ class UserRoutes(RouteGroup):
         """
         if not _USERNAME_PATTERN.fullmatch(p.name):
             raise InvalidRequest(
-                "name must have 1 to 128 letters, digits, dots, hyphens or @, and begin and end with a letter or digit"
+                "name must have 1 to 128 letters, digits, dots or hyphens, and begin and end with a letter or digit"
             )
         if len(p.group_ids) > _MAX_GROUPS:
             raise InvalidRequest(f"group_ids must not have more than {_MAX_GROUPS} entries")

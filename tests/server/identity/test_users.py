@@ -88,6 +88,8 @@ async def test_an_invitation_for_another_user_cannot_be_forged(server):
 async def test_what_invalidates_an_invitation(server, event):
     user = await create(server, "mia")
     entity = f"identity/entity/id/{user['entity_id']}"
+    expected = {"expire_time": user["invitation"]["expire_time"], "mount": "userpass/", "username": "mia"}
+    assert (await server.call("read", f"{entity}/invitation")).data == expected | {"namespace": ""}
     if event == "expired":
         server.clock.advance(7 * 86_400)
     else:
@@ -103,6 +105,15 @@ async def test_what_invalidates_an_invitation(server, event):
         )
     with pytest.raises(InvalidRequest, match="this invitation"):
         await invitation(server, "accept", user["invitation"]["token"], password="too late")
+    if event not in ("replaced", "rewritten"):  # Only accepting it checks the password.
+        with pytest.raises(NotFound):
+            await server.call("read", f"{entity}/invitation")
+
+
+async def test_a_name_that_userpass_cannot_store_is_explained(server):
+    with pytest.raises(InvalidRequest, match="letters, digits, dots or hyphens"):
+        await create(server, "mia@example.com")
+    assert (await create(server, "mia.hall-2"))["username"] == "mia.hall-2"
 
 
 async def test_a_failed_step_creates_nothing(server):
