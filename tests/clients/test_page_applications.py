@@ -132,7 +132,7 @@ def test_a_group_and_missing_claims_are_added_without_leaving_the_guide(chromium
     for name in ("bob", "cleo", unnamed["name"]):
         page.toggle(name)
     page.click("Create group")
-    page.wait_for_text("The group Taken already exists.")
+    page.wait_for_text("This name is already taken.")
     assert client.read("identity/group/name/taken")["data"]["member_entity_ids"] == [ids["outsider"]]
     page.fill("Name", "Home & garden")
     accessible()

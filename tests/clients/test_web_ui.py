@@ -746,9 +746,8 @@ def test_creating_an_existing_name_opens_the_existing_object(chromium, server, c
     chromium.click("New entity")
     chromium.fill("Name", "backup")
     chromium.click("Create")
-    chromium.wait_for_text("These policies apply to every login of this entity")
-    labelled = "[...document.querySelectorAll('label')].find((each) => each.textContent === 'Policies')"
-    assert chromium.run(f"return {labelled}.control.value") == "admin"
+    chromium.wait_for_text("This name is already taken.")
+    assert client.read("identity/entity/name/backup")["data"]["policies"] == ["admin"]
 
 
 def test_the_back_button_shows_nothing_after_the_end_of_a_session(chromium, server, client):

@@ -9,7 +9,7 @@ const REWORDINGS: [RegExp, string][] = [
   [/^another entity still has the alias (\S+)/, "A former user still has the username NAME. Delete that user first."],
   [
     /^name must have 1 to 128 letters/,
-    "A username must begin and end with a letter or digit, and have at most 128 characters.",
+    "A username has up to 128 letters and digits, with dots or hyphens between them.",
   ],
   [/^an object with this name already exists/, "This name is already taken. Choose another one."],
   [/^(?:entity|group) name is already in use/, "This name is already taken. Choose another one."],
@@ -21,6 +21,19 @@ const REWORDINGS: [RegExp, string][] = [
   [/^path (?:is )?already in use(?: at .*)?$/, "This path is already in use. Choose another one."],
   [/^(?:from|to) must be the path of a secret/, "Start the path with the name of a mount, such as secret/wifi."],
   [/^the new password must differ/, "The new password must be different from the current one."],
+  [
+    /^current_code was not accepted: code already used/,
+    "The code from your current app was already used. Wait for the next one.",
+  ],
+  [
+    /^current_code was not accepted: maximum .* (\d+) seconds/,
+    "You have entered too many wrong codes. Try again in NAME seconds.",
+  ],
+  [
+    /^current_code was not accepted/,
+    "The code from your current app, or the recovery code, was not accepted. Check it and try again.",
+  ],
+  [/^the password is wrong/, "The password is wrong."],
   [/^the password has more than/, "This password is too long."],
   [/^permission denied$/, "You do not have permission to do this."],
 ];

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { fetchCurrentUser } from "./account/current-user";
 import { ACCOUNT_ROUTE } from "./account/view";
-import { nullOnClientError } from "./api";
+import { nullIfDenied } from "./api";
 import { fetchCapabilities } from "./capabilities";
 import { Brand } from "./components/brand";
 import { Button } from "./components/button";
@@ -36,7 +36,7 @@ async function fetchVisibleViews(): Promise<View[]> {
 export function Menu({ page }: { page: string }): JSX.Element {
   const [open, setOpen] = useState(false); // only matters on phones
   const current = findView(page).name;
-  const views = useQuery(fetchVisibleViews, [page]);
+  const views = useQuery(fetchVisibleViews, [], page);
   useEffect(() => {
     if (views.error) void endSessionIfTokenInvalid();
   }, [views.error]);
@@ -98,7 +98,7 @@ export function Menu({ page }: { page: string }): JSX.Element {
 
 /** Renders the link to the user's account, the theme toggle and the logout button. */
 function AccountMenu({ current }: { current: boolean }): JSX.Element {
-  const currentUser = useQuery(() => nullOnClientError(fetchCurrentUser()), []);
+  const currentUser = useQuery(() => nullIfDenied(fetchCurrentUser()), []);
   const [dark, setDark] = useState(isDark());
   const handleToggleTheme = (): void => {
     toggleTheme();

@@ -28,8 +28,8 @@ export function ChangePasswordCard({ login, reloadCount, onChanged }: Props): JS
   const [newPassword, setNewPassword] = useState("");
   const [revokeOthers, setRevokeOthers] = useState(true);
   const path = changePasswordPath(login);
-  const may = useQuery(() => fetchCapabilities(path), []);
-  const own = useQuery(fetchOwnPasskeys, [reloadCount]).value;
+  const may = useQuery(() => fetchCapabilities(path), [path]);
+  const own = useQuery(fetchOwnPasskeys, [], reloadCount).value;
   const removesPasskeys = revokeOthers && Boolean(own?.passkeys.length);
   const [offersPasskey, setOffersPasskey] = useState(false);
   const handlePasskeyAdded = (): void => {

@@ -30,7 +30,7 @@ export function CurrentTokenCard(): JSX.Element {
               You are logged in as <strong>{verbatim(token.display_name)}</strong> with the{" "}
               {formatPolicies(token).includes(",") ? "policies" : "policy"} {formatPolicies(token)}.{" "}
               {!session.hasPastedToken ? (
-                "Your session lasts until you log out, or until you have not used the UI for 12 hours."
+                "Your session lasts until you log out, or until you have not used the UI for 12 hours. When it ends, any credentials that you have generated in it are revoked."
               ) : token.expire_time ? (
                 <>
                   Your token expires <RelativeTime time={token.expire_time} />.

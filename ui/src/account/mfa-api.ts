@@ -1,6 +1,6 @@
 // The server's routes for two-factor authentication (2FA). The server enforces all rules; the UI only shows them.
 
-import { get, listWithInfo } from "../api";
+import { get, listWithInfo, nullIfDenied, nullOnStatus } from "../api";
 import type { PasskeySummary } from "../passkeys/api";
 
 export const MFA_SELF_PATH = "identity/mfa/self";
@@ -24,14 +24,14 @@ export interface OwnMfaStatus extends MfaStatus {
   unavailable_reason: string;
 }
 
-/** Fetch the user's MFA status. Null on any error, such as a token without an entity in this namespace. */
+/** Fetch the user's MFA status. Null if that is denied, or the token has no entity in this namespace. */
 export const fetchOwnMfaStatus = (): Promise<OwnMfaStatus | null> =>
-  get<OwnMfaStatus>(`${MFA_SELF_PATH}/status`).catch(() => null);
+  nullOnStatus(get<OwnMfaStatus>(`${MFA_SELF_PATH}/status`), 400, 403);
 
-/** Fetch an entity's MFA status. Null on any error, such as a 403. */
+/** Fetch an entity's MFA status. Null if that is denied. */
 export const fetchMfaStatus = (entityId: string): Promise<MfaStatus | null> =>
-  get<MfaStatus>(`identity/mfa/status/${encodeURIComponent(entityId)}`).catch(() => null);
+  nullIfDenied(get<MfaStatus>(`identity/mfa/status/${encodeURIComponent(entityId)}`));
 
-/** Fetch all MFA statuses by entity ID. Empty on any error, such as a 403. */
+/** Fetch all MFA statuses by entity ID. Empty if that is denied. */
 export const listMfaStatuses = async (): Promise<Record<string, MfaStatus | undefined>> =>
-  (await listWithInfo<MfaStatus>("identity/mfa/status").catch(() => null))?.key_info ?? {};
+  (await nullIfDenied(listWithInfo<MfaStatus>("identity/mfa/status")))?.key_info ?? {};

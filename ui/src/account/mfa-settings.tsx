@@ -9,6 +9,7 @@ import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
+import { useSingleRequest } from "../components/use-single-request";
 import { MfaBadge } from "../identity/mfa";
 import { type TotpKey, TotpKeyDisplay, totpSecretOf } from "../identity/totp-key";
 import { confirmWithPasskey, fetchOwnPasskeys } from "../passkeys/api";
@@ -29,7 +30,7 @@ export function MfaSettingsCard({
   reloadCount: number;
   onChanged: () => void;
 }): JSX.Element | null {
-  const { value: status } = useQuery(fetchOwnMfaStatus, [reloadCount]);
+  const { value: status } = useQuery(fetchOwnMfaStatus, [], reloadCount);
   if (!status || (status.passkey_only && !status.enabled && !status.required)) return null; // no password to protect
   const dialog = { hasPasskey: Boolean(status.passkeys), onChanged };
   return (
@@ -106,7 +107,7 @@ function SetUpAuthenticator({
   onChanged,
   onClose,
 }: DialogProps & { replaces: boolean }): JSX.Element {
-  const key = useQuery(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`), []);
+  const key = useSingleRequest(() => post<TotpKey>(`${MFA_SELF_PATH}/generate`));
   const [codes, setCodes] = useState<string[] | null>(null);
   if (codes) return <RecoveryCodes codes={codes} onDone={async () => onClose()} />;
   const handleEnabled = ({ recovery_codes: created }: NewCodes): void => {
@@ -133,7 +134,7 @@ function ConfirmKey(props: {
   const { totpKey, replaces, hasPasskey, onEnabled } = props;
   const [code, setCode] = useState("");
   const [currentCode, setCurrentCode] = useState("");
-  const own = useQuery(async () => (hasPasskey && !replaces ? fetchOwnPasskeys() : null), []).value;
+  const own = useQuery(async () => (hasPasskey && !replaces ? fetchOwnPasskeys() : null), [hasPasskey, replaces]).value;
   const [removePasskeys, setRemovePasskeys] = useState(false);
   const [password, setPassword] = useState("");
   useUnsavedChangesWarning(

@@ -1,9 +1,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post } from "../api";
+import { get, post } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
+import { useDraft } from "../components/use-draft";
 import { addressOf, moveUris, normalizeAddress, parseAddress, withAddress } from "./address";
 import { type Client, clientPath } from "./clients-api";
 import { OTHER } from "./presets";
@@ -15,19 +16,38 @@ interface Props {
   onClose: () => void;
 }
 
+const toFields = (client: Client): { address: string; uris: string } => ({
+  address: addressOf(client),
+  uris: client.redirect_uris.join("\n"),
+});
+
 /** Changes an application's address. Its redirect URIs follow the address until the user edits them. */
 export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Element {
-  const saved = addressOf(client);
-  const [input, setInput] = useState(saved);
-  const [editedUris, setEditedUris] = useState<string>();
-  const newAddress = (input !== saved && normalizeAddress(input)) || saved;
-  const uris = editedUris ?? moveUris(client.redirect_uris, saved, newAddress).join("\n");
+  const [hasEditedUris, setHasEditedUris] = useState(false);
+  const draft = useDraft(toFields(client), {
+    read: async () => toFields(await get<Client>(clientPath(name))),
+    write: async (changes, merged) => {
+      const address =
+        changes.address === undefined ? merged.address : parseAddress(changes.address, OTHER.exampleAddress);
+      const redirectUris = merged.uris.trim().split(/\s*\n\s*/);
+      if (!redirectUris.every((uri) => /^[a-z][a-z\d+.-]*:/i.test(uri)))
+        throw new Error(`Enter complete redirect URIs, such as ${OTHER.exampleAddress}/callback.`);
+      await post(clientPath(name), { ...withAddress(await get<Client>(clientPath(name)), address, redirectUris) });
+    },
+  });
+  const setAddress = (input: string): void => {
+    draft.set("address", input);
+    if (hasEditedUris) return;
+    const saved = addressOf(client);
+    const address = (input !== saved && normalizeAddress(input)) || saved;
+    draft.set("uris", moveUris(client.redirect_uris, saved, address).join("\n"));
+  };
+  const setUris = (text: string): void => {
+    setHasEditedUris(true);
+    draft.set("uris", text);
+  };
   const save = async (): Promise<void> => {
-    const address = input === saved ? saved : parseAddress(input, OTHER.exampleAddress);
-    const redirectUris = uris.trim().split(/\s*\n\s*/);
-    if (!redirectUris.every((uri) => /^[a-z][a-z\d+.-]*:/i.test(uri)))
-      throw new Error(`Enter complete redirect URIs, such as ${OTHER.exampleAddress}/callback.`);
-    await post(clientPath(name), { ...withAddress(client, address, redirectUris) });
+    await draft.save();
     showToast("Address saved. Update the application's own settings too.");
     onSaved();
     onClose();
@@ -38,16 +58,16 @@ export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Elem
         label="Address"
         hint="The URL at which users open the application."
         autofocus
-        value={input}
-        onValueChange={setInput}
+        value={draft.values.address}
+        onValueChange={setAddress}
       />
       <Field
         label="Redirect URIs"
         hint="One on each line. After a login, users can return only to these."
         multiline
         required
-        value={uris}
-        onValueChange={setEditedUris}
+        value={draft.values.uris}
+        onValueChange={setUris}
       />
     </Form>
   );

@@ -1,9 +1,9 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { save } from "../api";
+import { get, post } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { useDraft } from "../components/use-draft";
 import { verbatim } from "../translation";
 import { type Client, clientPath } from "./clients-api";
 
@@ -32,15 +32,23 @@ interface Props {
   onClose: () => void;
 }
 
+const toFields = (client: Client): { displayName: string; iconFile: File | null; removesIcon: boolean } => ({
+  displayName: client.display_name ?? "",
+  iconFile: null,
+  removesIcon: false,
+});
+
 /** Changes the name and icon that users see for an application. */
 export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.Element {
-  const [displayName, setDisplayName] = useState(client.display_name ?? "");
-  const [removeIcon, setRemoveIcon] = useState(false);
-  const submit = async (fields: FormData): Promise<void> => {
-    const file = fields.get("icon") as File;
-    const icon = file.name ? await toIcon(file) : removeIcon ? "" : undefined;
-    const isRenamed = displayName !== (client.display_name ?? "");
-    await save(clientPath(name), { display_name: isRenamed ? displayName.trim() : undefined, icon });
+  const draft = useDraft(toFields(client), {
+    read: async () => toFields(await get<Client>(clientPath(name))),
+    write: async ({ displayName, iconFile, removesIcon }) => {
+      const icon = iconFile ? await toIcon(iconFile) : removesIcon ? "" : undefined;
+      await post(clientPath(name), { display_name: displayName?.trim(), icon });
+    },
+  });
+  const submit = async (): Promise<void> => {
+    await draft.save();
     onSaved();
     onClose();
   };
@@ -52,17 +60,22 @@ export function AppearanceForm({ name, client, onSaved, onClose }: Props): JSX.E
         placeholder={verbatim(name)}
         maxLength={64}
         autofocus
-        value={displayName}
-        onValueChange={setDisplayName}
+        {...draft.bind("displayName")}
       />
       <Field
         label="Icon"
         hint="A PNG, JPEG, WebP or GIF image."
-        name="icon"
+        onChange={(event) => draft.set("iconFile", (event.currentTarget as HTMLInputElement).files?.[0] ?? null)}
         type="file"
         accept="image/png,image/jpeg,image/webp,image/gif"
       />
-      {client.icon ? <Checkbox label="Remove the current icon" checked={removeIcon} onChange={setRemoveIcon} /> : null}
+      {client.icon ? (
+        <Checkbox
+          label="Remove the current icon"
+          checked={draft.values.removesIcon}
+          onChange={(checked) => draft.set("removesIcon", checked)}
+        />
+      ) : null}
     </Form>
   );
 }

@@ -120,7 +120,7 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
 }
 
 function LastStep({ name, audience }: { name: string; audience: Audience }): JSX.Element {
-  const query = useQuery(() => get<Client>(clientPath(name)), []);
+  const query = useQuery(() => get<Client>(clientPath(name)), [name]);
   return (
     <>
       <QueryResult query={query}>

@@ -1,7 +1,6 @@
 import { AppWindow, Image, Pencil } from "lucide-preact";
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { get, listWithInfo, nullOnClientError } from "../api";
+import { get, listWithInfo } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Breadcrumbs } from "../components/breadcrumbs";
 import { Card } from "../components/card";
@@ -12,6 +11,8 @@ import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { SaveForm } from "../components/save-form";
+import { SearchableList } from "../components/searchable-list";
+import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
 import { useChanges } from "../guides/changes";
 import { GUIDES_ROUTE } from "../guides/guide";
@@ -47,17 +48,25 @@ export function ApplicationsPage(): JSX.Element {
       <QueryResult query={query}>
         {({ keys, key_info: clients }) =>
           keys.length ? (
-            <ul class="list">
-              {keys.map((name) => (
-                <ListItem
-                  key={name}
-                  icon={AppWindow}
-                  name={clients?.[name]?.display_name ?? name}
-                  subtitle={clients?.[name] && (addressOf(clients[name]) || clients[name].redirect_uris.at(-1))}
-                  href={routeHref(APPLICATIONS_ROUTE, name)}
-                />
-              ))}
-            </ul>
+            <SearchableList
+              items={keys}
+              label="Search applications"
+              textOf={(name) => `${name} ${clients?.[name]?.display_name ?? ""}`}
+            >
+              {(matches) => (
+                <ul class="list">
+                  {matches.map((name) => (
+                    <ListItem
+                      key={name}
+                      icon={AppWindow}
+                      name={clients?.[name]?.display_name ?? name}
+                      subtitle={clients?.[name] && (addressOf(clients[name]) || clients[name].redirect_uris.at(-1))}
+                      href={routeHref(APPLICATIONS_ROUTE, name)}
+                    />
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
           ) : (
             <EmptyState
               icon={AppWindow}
@@ -76,10 +85,8 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
   const path = `${CLIENTS_PATH}/${name}`;
   const query = useQuery(async () => {
     const client = await get<Client>(clientPath(name));
-    // Wrapped in an object, because null is also a valid audience.
-    const access = await nullOnClientError(fetchAudience(name, client).then((audience) => ({ audience })));
-    return { client, audience: access?.audience, may: await fetchCapabilities(path) };
-  }, []);
+    return { client, audience: await fetchAudience(name, client), may: await fetchCapabilities(path) };
+  }, [name, path]);
   const loaded = query.value;
   return (
     <>
@@ -122,14 +129,36 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
   );
 }
 
+const toFields = (audience: Audience): { isOpen: boolean; groups: string[] } => ({
+  isOpen: !audience,
+  groups: audience ?? [],
+});
+
 function AudienceForm({ name, saved, onSaved }: { name: string; saved: Audience; onSaved: () => void }): JSX.Element {
-  const [audience, setAudience] = useState(saved);
   const changes = useChanges();
+  const fetchCurrent = async (): Promise<Audience> => {
+    const audience = await fetchAudience(name, await get<Client>(clientPath(name)));
+    if (audience === undefined)
+      throw new Error("Someone else has changed the application's assignments. Reload the page.");
+    return audience;
+  };
+  const draft = useDraft(toFields(saved), {
+    read: async () => toFields(await fetchCurrent()),
+    write: async (edited, { isOpen, groups }) => {
+      if (isOpen && !edited.isOpen)
+        throw new Error("Someone else has opened this application to everyone, so nothing was saved. Reload the page.");
+      await saveAudience(changes, name, await fetchCurrent(), isOpen ? null : groups);
+    },
+    sets: ["groups"],
+  });
+  const { isOpen, groups } = draft.values;
+  const setAudience = (audience: Audience): void => {
+    if (audience && !isOpen) draft.set("groups", audience);
+    else draft.set("isOpen", !audience);
+  };
   return (
-    <AudienceFields value={audience} onChange={setAudience}>
-      {(fields) => (
-        <SaveForm action={() => saveAudience(changes, name, saved, audience).then(onSaved)}>{fields}</SaveForm>
-      )}
+    <AudienceFields value={isOpen ? null : groups} onChange={setAudience}>
+      {(fields) => <SaveForm action={() => draft.save().then(onSaved)}>{fields}</SaveForm>}
     </AudienceFields>
   );
 }

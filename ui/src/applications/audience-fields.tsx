@@ -1,7 +1,7 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post } from "../api";
+import { create } from "../api";
 import { Button } from "../components/button";
 import { Dialog } from "../components/dialog";
 import { Field } from "../components/field";
@@ -9,8 +9,8 @@ import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { Select } from "../components/select";
 import { useQuery } from "../components/use-query";
-import { requireAbsent } from "../guides/changes";
-import { HolderChecklist, listHolders } from "../identity/holder-checklist";
+import { type Holder, HolderChecklist, listHolders } from "../identity/holder-checklist";
+import { IDENTITY_NAME_FIELD } from "../identity/model";
 import type { Audience } from "./clients-api";
 
 const OPTIONS = [
@@ -25,9 +25,18 @@ interface Props {
   children: (fields: JSX.Element) => JSX.Element;
 }
 
+/** Add the selected groups that no longer exist, so that they can be cleared. */
+const withDeleted = (groups: Holder[], selected: string[]): Holder[] => [
+  ...groups,
+  ...selected
+    .filter((id) => !groups.some((group) => group.id === id))
+    .map((id) => ({ id, name: `Deleted group ${id.slice(0, 8)}` })),
+];
+
 /** Lets the user choose who may log in to an application, and create a group for that without leaving the page. */
 export function AudienceFields({ value, onChange, children }: Props): JSX.Element {
   const query = useQuery(() => listHolders("group"), []);
+  const [initial] = useState(value);
   const [isAddingGroup, setIsAddingGroup] = useState(false);
   const selectNewGroup = (id: string): void => {
     onChange([...(value ?? []), id]);
@@ -46,7 +55,12 @@ export function AudienceFields({ value, onChange, children }: Props): JSX.Elemen
         <QueryResult query={query}>
           {(groups) => (
             <>
-              <HolderChecklist legend="Groups" holders={groups} value={value} onChange={onChange} />
+              <HolderChecklist
+                legend="Groups"
+                holders={withDeleted(groups, initial ?? [])}
+                value={value}
+                onChange={onChange}
+              />
               {groups.length ? null : <p class="quiet">There are no groups yet.</p>}
               <Button label="New group" icon={Plus} onClick={() => setIsAddingGroup(true)} />
             </>
@@ -69,17 +83,19 @@ function NewGroupDialog({ onCreated, onClose }: { onCreated: (id: string) => voi
   const query = useQuery(() => listHolders("entity"), []);
   const [input, setInput] = useState("");
   const [members, setMembers] = useState<string[]>([]);
-  const create = async (): Promise<void> => {
-    const name = input.trim();
-    if (!name) throw new Error("Enter a name.");
-    // The same request would replace the members of an existing group.
-    await requireAbsent(`identity/group/name/${encodeURIComponent(name)}`, `The group ${name}`);
-    onCreated((await post<{ id: string }>("identity/group", { name, member_entity_ids: members })).id);
-  };
+  const add = async (): Promise<void> =>
+    onCreated((await create<{ id: string }>("identity/group", { name: input.trim(), member_entity_ids: members })).id);
   return (
     <Dialog title="New group" onClose={onClose}>
-      <Form action={create} submitLabel="Create group" onCancel={onClose}>
-        <Field label="Name" required autofocus placeholder="family" value={input} onValueChange={setInput} />
+      <Form action={add} submitLabel="Create group" onCancel={onClose}>
+        <Field
+          label="Name"
+          {...IDENTITY_NAME_FIELD}
+          autofocus
+          placeholder="family"
+          value={input}
+          onValueChange={setInput}
+        />
         <QueryResult query={query}>
           {(entities) => <HolderChecklist legend="Members" holders={entities} value={members} onChange={setMembers} />}
         </QueryResult>

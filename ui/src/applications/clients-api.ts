@@ -1,6 +1,6 @@
 // Applications are OIDC clients of the default provider.
 
-import { ApiError, encodePath, get, nullOnClientError, post, remove } from "../api";
+import { ApiError, encodePath, get, nullIfDenied, nullOnStatus, post, remove } from "../api";
 import type { Changes } from "../guides/changes";
 import type { ClientUris } from "./address";
 import { type Preset, SCOPES } from "./presets";
@@ -67,12 +67,16 @@ export const createApplication = (changes: Changes, application: NewApplication,
     });
   });
 
-/** Return who may log in to a client, or undefined if its assignments are not of the kind that the UI creates. */
+/** Return who may log in to a client, or undefined if its assignments cannot be read or were not made by the UI. */
 export async function fetchAudience(name: string, { assignments }: Client): Promise<Audience | undefined> {
   if (assignments.join() === EVERYONE) return null;
   if (assignments.join() !== assignmentName(name)) return undefined;
-  const assignment = await get<{ group_ids: string[]; entity_ids: string[] }>(assignmentPath(name));
-  return assignment.entity_ids.length ? undefined : assignment.group_ids;
+  const assignment = await nullOnStatus(
+    get<{ group_ids: string[]; entity_ids: string[] }>(assignmentPath(name)),
+    403,
+    404,
+  );
+  return !assignment || assignment.entity_ids.length ? undefined : assignment.group_ids;
 }
 
 /** Change who may log in to a client. `previous` is the result of `fetchAudience`. */
@@ -96,11 +100,11 @@ export async function deleteApplication(name: string, { assignments }: Client): 
   if (assignments.includes(assignmentName(name))) await removeAssignment(name);
 }
 
-/** Delete a client's own assignment. The server keeps it if another client uses it, which is not an error here. */
-const removeAssignment = (name: string): Promise<unknown> => nullOnClientError(remove(assignmentPath(name)));
+/** Delete a client's own assignment. It is harmless if it stays, because another client uses it or access is denied. */
+const removeAssignment = (name: string): Promise<unknown> => nullOnStatus(remove(assignmentPath(name)), 400, 403);
 
 async function explainDenial(): Promise<string> {
-  const token = await nullOnClientError(get<{ entity_id: string }>("auth/token/lookup-self"));
+  const token = await nullIfDenied(get<{ entity_id: string }>("auth/token/lookup-self"));
   return token?.entity_id
     ? "Your account is not allowed to log in to this application. To test it, open one of its groups under Users, and add yourself."
     : "Log in to Caveau as a user who may use the application. A root token does not belong to any user.";

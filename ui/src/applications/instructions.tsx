@@ -141,9 +141,13 @@ function LoginTest({ client }: { client: Client }): JSX.Element {
   const [claims, setClaims] = useState<Record<string, unknown> | null>(null);
   const { address } = detectPreset(client.redirect_uris);
   const show = (claim: string): string => verbatim([claims?.[claim] ?? []].flat().join(", ")) || "none";
+  const test = async (): Promise<void> => {
+    setClaims(null);
+    setClaims(await testLogin(client));
+  };
   return (
     <Card title="Test the login">
-      <Form action={() => testLogin(client).then(setClaims)} submitLabel="Test with my account" secondary />
+      <Form action={test} submitLabel="Test with my account" secondary />
       {claims ? (
         <div role="status">
           <p>Caveau accepted the login. The application receives these claims:</p>

@@ -1,6 +1,6 @@
 import { Pencil, UserRound } from "lucide-preact";
 import type { JSX } from "preact";
-import { get, listWithInfo, nullOnClientError } from "../api";
+import { get, listWithInfo, nullIfDenied } from "../api";
 import { Card } from "../components/card";
 import { DialogButton } from "../components/dialog-button";
 import { ListItem } from "../components/list-item";
@@ -38,7 +38,7 @@ function describeMissingClaims({ name, metadata }: Entity, preset: Preset): stri
 export function MissingClaims({ client, audience }: { client: Client; audience: Audience }): JSX.Element | null {
   const { preset } = detectPreset(client.redirect_uris);
   // The application's administrator may not be allowed to read users.
-  const query = useQuery(() => nullOnClientError(fetchUsers(audience)), [audience?.join()]);
+  const query = useQuery(() => nullIfDenied(fetchUsers(audience)), [audience]);
   if (!client.standard_scopes || !query.value) return null;
   const incomplete = query.value.users.filter((user) => describeMissingClaims(user, preset));
   if (!incomplete.length && query.value.isComplete) return null;

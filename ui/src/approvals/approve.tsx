@@ -1,5 +1,15 @@
 import type { JSX } from "preact";
-import { apiRequest, type Data, executeApprovedRequest, findPendingApproval, hasStatus, post } from "../api";
+import {
+  ALL_WARNINGS,
+  type Data,
+  executeApprovedRequest,
+  findPendingApproval,
+  get,
+  nullIfDenied,
+  nullOnStatus,
+  post,
+  save,
+} from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
 import { DescriptionList } from "../components/description-list";
@@ -12,6 +22,7 @@ import { showToast } from "../components/toast";
 import { isGeneratedEntityName } from "../identity/model";
 import { navigate } from "../router";
 import { verbatim } from "../translation";
+import { reportWarnings } from "../warnings";
 
 const REQUEST_PATH = "sys/control-group/request";
 const AUTHORIZE_PATH = "sys/control-group/authorize";
@@ -27,42 +38,41 @@ interface ControlGroupRequest {
   request_path: string;
   /** Null unless the caller may approve the request. */
   request_data: Data | null;
-  request_entity: { name: string };
+  request_entity: { id: string; name: string };
   request_display_name: string;
-  authorizations: { entity_name: string }[];
-}
-
-/** Fetch a control group request by its wrapping accessor. Throws if it was executed or has expired. */
-async function fetchRequest(accessor: string): Promise<ControlGroupRequest> {
-  try {
-    return await post<ControlGroupRequest>(REQUEST_PATH, { accessor });
-  } catch (error) {
-    if (!hasStatus(error, 400, 404)) throw error;
-    throw new Error("This request is no longer pending. It was either completed or not approved in time.");
-  }
+  authorizations: { entity_id: string; entity_name: string }[];
 }
 
 /** Shows a control group request for others to approve and its sender to execute. `path` is the wrapping accessor. */
 export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element {
-  const query = useQuery(
-    async () => ({ request: await fetchRequest(accessor), may: await fetchCapabilities(AUTHORIZE_PATH) }),
-    [],
-  );
+  const query = useQuery(async () => {
+    const [request, may, token] = await Promise.all([
+      nullOnStatus(post<ControlGroupRequest>(REQUEST_PATH, { accessor }), 400, 404),
+      fetchCapabilities(AUTHORIZE_PATH),
+      nullIfDenied(get<{ entity_id: string }>("auth/token/lookup-self")),
+    ]);
+    return { request, may, entityId: token?.entity_id || null };
+  }, [accessor]);
   const approve = async (): Promise<void> => {
-    const { warnings } = await apiRequest("POST", AUTHORIZE_PATH, { accessor });
-    if (warnings.length) throw new Error(warnings.join(" "));
-    showToast("Request approved.");
+    const { data, warnings } = await save<{ approved: boolean }>(AUTHORIZE_PATH, { accessor }, ALL_WARNINGS);
+    if (warnings.length) throw new Error(warnings.join(" ")); // The approval does not count.
+    showToast(data.approved ? "Request approved." : "Your approval was recorded. The request needs more approvals.");
     query.reload();
   };
   const execute = async (): Promise<void> => {
-    showToast(["Request completed.", ...(await executeApprovedRequest(accessor))].join(" "));
+    reportWarnings(accessor, await executeApprovedRequest(accessor));
+    showToast("Request completed.");
     navigate("start");
   };
   return (
     <>
       <PageTitle text="Approve a request" description="The server runs this request only after it has been approved." />
       <QueryResult query={query}>
-        {({ request, may }) => {
+        {({ request, may, entityId }) => {
+          if (!request)
+            return (
+              <p role="alert">This request is no longer pending. It was either completed or not approved in time.</p>
+            );
           const name = request.request_display_name || request.request_entity.name;
           const own = findPendingApproval(accessor);
           return (
@@ -98,6 +108,13 @@ export function ApprovalPage({ path: accessor }: { path: string }): JSX.Element 
                 )
               ) : request.approved ? (
                 <p>The request has all required approvals. Tell {verbatim(name)} to try again.</p>
+              ) : own || request.request_entity.id === entityId ? (
+                <p>This is your own request, and it still needs approval. Send the link of this page to an approver.</p>
+              ) : request.authorizations.some(({ entity_id: id }) => id === entityId) ? (
+                // An approval can expire before the others arrive.
+                <Form submitLabel="Approve again" secondary action={approve}>
+                  <p>You have approved this request. It needs more approvals before it can run.</p>
+                </Form>
               ) : may(AUTHORIZE_PATH, "update") ? (
                 <Form submitLabel="Approve" action={approve} />
               ) : (

@@ -1,5 +1,6 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
+import { useState } from "preact/hooks";
 import { listKeys, nullIfDenied } from "../api";
 import { parseNameList } from "../format";
 import { Button } from "./button";
@@ -8,25 +9,35 @@ import { useQuery } from "./use-query";
 
 const MAX_SUGGESTIONS = 12;
 
-interface Props extends Omit<FieldProps, "label"> {
-  value: string;
-  onValueChange: (text: string) => void;
+interface Props extends Omit<FieldProps, "label" | "value" | "onValueChange"> {
+  value: string[];
+  onValueChange: (policies: string[]) => void;
 }
+
+const hasSameMembers = (a: string[], b: string[]): boolean =>
+  a.every((name) => b.includes(name)) && b.every((name) => a.includes(name));
 
 /** Renders a field for a list of policy names, with existing policies as clickable suggestions. */
 export function PolicyField({ value, onValueChange, ...rest }: Props): JSX.Element {
   const existing = useQuery(() => nullIfDenied(listKeys("sys/policies/acl")), []).value ?? [];
-  const selected = parseNameList(value, existing);
-  const lastWord = /[^\s,]*$/.exec(value)?.[0] ?? "";
-  const isPartialName = Boolean(lastWord) && !existing.includes(lastWord);
+  const [initial] = useState(value);
+  const [typed, setTyped] = useState({ text: "", policies: [] as string[] });
+  const text = hasSameMembers(typed.policies, value) ? typed.text : value.join(", ");
+  const setText = (text: string): void => {
+    const policies = parseNameList(text, [...existing, ...initial, ...value]);
+    setTyped({ text, policies });
+    onValueChange(policies);
+  };
+  const lastWord = /[^\s,]*$/.exec(text)?.[0] ?? "";
+  const isPartialName = value.includes(lastWord) && ![...existing, ...initial].includes(lastWord);
   const suggestions = existing.filter(
-    (policy) => !["root", "default", ...selected].includes(policy) && (!isPartialName || policy.includes(lastWord)),
+    (policy) => !["root", "default", ...value].includes(policy) && (!isPartialName || policy.includes(lastWord)),
   );
   const add = (name: string): void =>
-    onValueChange([...(isPartialName ? selected.slice(0, -1) : selected), name].join(", "));
+    setText([...value.filter((other) => !isPartialName || other !== lastWord), name].join(", "));
   return (
     <>
-      <Field label="Policies" value={value} onValueChange={onValueChange} {...rest} />
+      <Field label="Policies" value={text} onValueChange={setText} {...rest} />
       {suggestions.length ? (
         <div class="buttons suggestions">
           {suggestions.slice(0, MAX_SUGGESTIONS).map((policy) => (

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { get, nullOnClientError } from "../api";
+import { get, nullOnStatus } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { useQuery } from "../components/use-query";
@@ -17,15 +17,17 @@ interface Holder {
 
 async function fetchAdministrators(): Promise<Holder[]> {
   if (!(await fetchCapabilities(WHO_CAN_PATH))(WHO_CAN_PATH, "read", "sudo")) return [];
-  return (await nullOnClientError(get<{ holders: Holder[] }>(`${WHO_CAN_PATH}?${ADMINISTRATOR_QUERY}`)))?.holders ?? [];
+  return (
+    (await nullOnStatus(get<{ holders: Holder[] }>(`${WHO_CAN_PATH}?${ADMINISTRATOR_QUERY}`), 403, 404))?.holders ?? []
+  );
 }
 
 /**
  * Return a function that checks whether an entity is an administrator through its policies, its groups or one of its
- * accounts. It returns false while loading, and if the token may not find out. Changing `deps` reloads the result.
+ * accounts. It returns false while loading, and if the token may not find out. Changing `reloadKey` reloads it.
  */
-export function useAdministratorCheck(deps: unknown[] = []): (entity: Entity) => boolean {
-  const holders = useQuery(fetchAdministrators, deps).value ?? [];
+export function useAdministratorCheck(reloadKey?: unknown): (entity: Entity) => boolean {
+  const holders = useQuery(fetchAdministrators, [], reloadKey).value ?? [];
   const has = (kind: string, name: string): boolean =>
     holders.some((holder) => holder.kind === kind && holder.name.toLowerCase() === name.toLowerCase());
   return ({ name, aliases }) =>

@@ -1,7 +1,7 @@
 import { LogIn, Plus, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post, remove } from "../api";
+import { create, hasStatus, remove } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
 import { ConfirmButton } from "../components/confirm-button";
@@ -13,7 +13,7 @@ import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts, type Mount } from "../engines/mounts";
 import { verbatim } from "../translation";
-import { describeAlias, type Entity, entityDisplayName } from "./model";
+import { describeAlias, type Entity, entityDisplayName, IDENTITY_NAME_FIELD } from "./model";
 
 const ALIAS_PATH = "identity/entity-alias";
 
@@ -43,7 +43,7 @@ export function AliasesCard({ entity, onChanged }: AliasesProps): JSX.Element {
       }
     >
       {aliases.length ? (
-        <ul class="list">
+        <ul class="list wrapped">
           {aliases.map((alias) => (
             <ListItem key={alias.id} icon={LogIn} name={describeAlias(alias)} subtitle={alias.mount_type}>
               {may?.(`${ALIAS_PATH}/id/new`, "delete") ? (
@@ -75,7 +75,12 @@ function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Eleme
   const [name, setName] = useState("");
   const [accessor, setAccessor] = useState(methods[0]?.accessor ?? "");
   const add = async (): Promise<void> => {
-    await post(ALIAS_PATH, { name, mount_accessor: accessor, canonical_id: entity.id });
+    await create(ALIAS_PATH, { name: name.trim(), mount_accessor: accessor, canonical_id: entity.id }).catch(
+      (error) => {
+        if (!hasStatus(error, 412)) throw error;
+        throw new Error("This alias already belongs to an entity. To move it, remove it from that entity first.");
+      },
+    );
     onClose();
     onChanged();
   };
@@ -87,7 +92,7 @@ function NewAliasForm({ entity, methods, onChanged, onClose }: Props): JSX.Eleme
         options={methods.map((mount) => [mount.accessor, mount.path])}
         onValueChange={setAccessor}
       />
-      <Field label="Name in the auth method" required autofocus value={name} onValueChange={setName} />
+      <Field label="Name in the auth method" {...IDENTITY_NAME_FIELD} autofocus value={name} onValueChange={setName} />
     </Form>
   );
 }

@@ -1,40 +1,38 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { post } from "../api";
+import { get, post } from "../api";
 import { Card } from "../components/card";
 import { PolicyField } from "../components/policy-field";
 import { SaveForm } from "../components/save-form";
-import { parseNameList } from "../format";
+import { useDraft } from "../components/use-draft";
 import type { Entity } from "./model";
 
 interface Props {
   path: string;
   entity: Entity;
   mayChange: boolean;
+  onChanged: () => void;
 }
 
+const toFields = ({ policies }: Entity): { policies: string[] } => ({ policies: policies ?? [] });
+
 /** Shows an entity's policies. If `mayChange`, lets the user edit them. */
-export function EntityPoliciesCard({ path, entity, mayChange }: Props): JSX.Element {
-  // Undefined until edited, and only sent then, so that concurrent changes are not overwritten.
-  const [policies, setPolicies] = useState<string>();
-  const savedPolicies = entity.policies ?? [];
-  const save = async (): Promise<void> => {
-    await post(path, {
-      policies: policies === undefined ? undefined : parseNameList(policies, savedPolicies),
-    });
-  };
+export function EntityPoliciesCard({ path, entity, mayChange, onChanged }: Props): JSX.Element {
+  const draft = useDraft(toFields(entity), {
+    read: async () => toFields(await get<Entity>(path)),
+    write: (changes) => post(path, changes),
+    sets: ["policies"],
+  });
   return (
     <Card title="Permissions">
       {mayChange ? (
-        <SaveForm action={save}>
+        <SaveForm action={() => draft.save().then(onChanged)}>
           <PolicyField
-            value={policies ?? savedPolicies.join(", ")}
-            onValueChange={setPolicies}
+            {...draft.bind("policies")}
             hint="These policies apply to every login of this entity, in addition to the policies from the auth method."
           />
         </SaveForm>
       ) : (
-        <p>Policies: {savedPolicies.join(", ") || "none"}</p>
+        <p>Policies: {entity.policies?.join(", ") || "none"}</p>
       )}
     </Card>
   );

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, listWithInfo, nullOnClientError, post } from "../api";
+import { encodePath, get, listWithInfo, nullIfDenied, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Breadcrumbs } from "../components/breadcrumbs";
@@ -36,10 +36,10 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
     const [entity, may, token] = await Promise.all([
       get<Entity>(encodePath(path)),
       fetchCapabilities(path),
-      nullOnClientError(get<{ entity_id: string }>("auth/token/lookup-self")),
+      nullIfDenied(get<{ entity_id: string }>("auth/token/lookup-self")),
     ]);
     const groups = entity.group_ids?.length
-      ? (await listWithInfo<Group>("identity/group/id").catch(() => null))?.key_info
+      ? (await nullIfDenied(listWithInfo<Group>("identity/group/id")))?.key_info
       : {};
     return {
       entity,
@@ -48,11 +48,11 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
       may,
       isSelf: token?.entity_id === entity.id,
     };
-  }, []);
+  }, [path]);
   const loaded = query.value?.entity;
   const machine = query.value?.machine;
   const hasUserLogin = loaded?.aliases?.length && !isAppRoleEntity(loaded);
-  const isAdministrator = useAdministratorCheck([loaded && JSON.stringify(loaded)]);
+  const isAdministrator = useAdministratorCheck(loaded);
   return (
     <>
       <Breadcrumbs links={[machine ? [machineHref(machine), verbatim(machine.name)] : ["#/people", "Users"]]} />
@@ -64,7 +64,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               description={verbatim([entity.metadata?.name, entity.metadata?.email].filter(Boolean).join(", "))}
             >
               {isAdministrator(entity) ? <AdministratorBadge /> : null}
-              {hasUserLogin ? <EntityMfaBadge key={reloadCount} entity={entity} /> : null}
+              {hasUserLogin ? <EntityMfaBadge entityId={entity.id} reloadCount={reloadCount} /> : null}
               {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
             </PageTitle>
             <p>
@@ -83,7 +83,12 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               <p class="quiet">Your policies do not let you edit your own profile. Ask another administrator.</p>
             ) : null}
             {hasUserLogin ? (
-              <LoginsCard entity={entity} isSelf={isSelf} onSessionsRevoked={() => setReloadCount(reloadCount + 1)} />
+              <LoginsCard
+                entity={entity}
+                isSelf={isSelf}
+                reloadCount={reloadCount}
+                onSessionsRevoked={() => setReloadCount((count) => count + 1)}
+              />
             ) : null}
             <SessionsCard path={entityOperationPath(entity.id, "sessions")} reloadCount={reloadCount} />
             <Collapsible label="Advanced" open={!entity.aliases?.length}>
@@ -95,10 +100,10 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
               />
               <AliasesCard entity={entity} onChanged={query.reload} />
               <EntityPoliciesCard
-                key={entity.policies?.join()}
                 path={encodePath(path)}
                 entity={entity}
                 mayChange={may(path, "update")}
+                onChanged={query.reload}
               />
             </Collapsible>
             {isSelf ? (

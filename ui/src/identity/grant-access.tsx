@@ -1,25 +1,31 @@
-import { Users } from "lucide-preact";
+import { UserRound, Users, X } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, listWithInfo } from "../api";
+import { apiRequest, listWithInfo, nullOnStatus } from "../api";
 import { fetchCapabilities } from "../capabilities";
+import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
+import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { WarningList } from "../components/warning-list";
 import { Select } from "../components/select";
-import { showToast } from "../components/toast";
+import { showErrorToast, showToast } from "../components/toast";
+import { routeHref } from "../router";
 import type { KvMount } from "../secrets/kv";
-import { serverText, verbatim } from "../translation";
+import { verbatim } from "../translation";
 import { GrantWarnings } from "./grant-warnings";
 import {
   describeLevel,
   fetchGrantsForPath,
   GRANT_LEVELS,
   type GrantLevel,
+  type GrantWithHolder,
   isSecretPath,
   LEVEL_HINTS,
+  previewGrant,
   setGrant,
 } from "./grants-api";
 import { type Entity, entityChoiceName, type Group } from "./model";
@@ -33,7 +39,7 @@ interface Props {
   path: string;
 }
 
-/** Renders a button that grants an entity or group access to a secret or folder. Only administrators see it. */
+/** Renders a button that grants and removes access to a secret or folder. Only administrators see it. */
 export function GrantAccessButton({ label, ...props }: Props & { label?: string }): JSX.Element | null {
   const may = useQuery(() => fetchCapabilities(...REQUIRED_PATHS), []).value;
   const iconButton = isSecretPath(props.path)
@@ -63,22 +69,58 @@ async function listHolders(): Promise<[string, string][]> {
   return [...entityOptions, ...groupOptions].sort(([, a], [, b]) => a.localeCompare(b));
 }
 
-/** Fetch the names of those who can read a path. An entity and a user with the same name appear once. Null on error. */
-const fetchReaderNames = (path: string): Promise<{ names: string[]; warnings: string[] } | null> =>
-  apiRequest<{ holders: { kind: string; name: string }[] }>(
-    "GET",
-    `${WHO_CAN_PATH}?${new URLSearchParams({ path })}`,
-  ).then(
-    ({ data: { holders }, warnings }) => ({
-      names: [
-        ...new Set(holders.map(({ kind, name }) => (/^entity$|\/users$/.test(kind) ? name : `${name} (${kind})`))),
-      ],
-      warnings,
-    }),
-    () => null,
+/** Fetch the names of those who can read a path, or null if that is denied. An entity and its user appear once. */
+async function fetchReaderNames(path: string): Promise<{ names: string[]; warnings: string[] } | null> {
+  const url = `${WHO_CAN_PATH}?${new URLSearchParams({ path })}`;
+  const response = await nullOnStatus(apiRequest<{ holders: { kind: string; name: string }[] }>("GET", url), 403, 404);
+  if (!response) return null;
+  const names = response.data.holders.map(({ kind, name }) =>
+    /^entity$|\/users$/.test(kind) ? name : `${name} (${kind})`,
   );
+  return { names: [...new Set(names)], warnings: response.warnings };
+}
 
-/** Shows who has access to a path, and a form that grants access to an entity or group. */
+const holderOf = ({ kind, id }: GrantWithHolder): string => `identity/${kind}/id/${id}`;
+
+interface GrantListProps {
+  grants: GrantWithHolder[];
+  nameOf: (grant: GrantWithHolder) => string;
+  onChanged: () => void;
+}
+
+/** Lists grants with their holders, and buttons that remove them. */
+function GrantList({ grants, nameOf, onChanged }: GrantListProps): JSX.Element {
+  const remove = (grant: GrantWithHolder): void =>
+    void setGrant(holderOf(grant), grant.path, null).then(onChanged, showErrorToast);
+  return (
+    <SearchableList items={grants} label="Search grants" textOf={(grant) => `${nameOf(grant)} ${grant.path}`}>
+      {(matches) => (
+        <ul class="list wrapped" aria-label="Grants">
+          {matches.map((grant) => (
+            <ListItem
+              key={grant.id + grant.path}
+              icon={grant.kind === "group" ? Users : UserRound}
+              isTranslatable
+              name={nameOf(grant)}
+              subtitle={`Has ${describeLevel(grant.level)} access to ${verbatim(grant.path)}`}
+              href={routeHref(grant.kind, grant.id)}
+            >
+              <Button
+                label={`Remove the access of ${nameOf(grant)} to ${verbatim(grant.path)}`}
+                icon={X}
+                iconOnly
+                caption="Remove"
+                onClick={() => remove(grant)}
+              />
+            </ListItem>
+          ))}
+        </ul>
+      )}
+    </SearchableList>
+  );
+}
+
+/** Shows who has access to a path, and lets the user grant and remove access. */
 function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void }): JSX.Element {
   const [holderPath, setHolderPath] = useState("");
   const [level, setLevel] = useState<GrantLevel>("reader");
@@ -90,18 +132,14 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
       fetchGrantsForPath(kv.path + path),
     ]);
     return { holders, readers, grants };
-  }, []);
+  }, [kv, path]);
   return (
     <QueryResult query={query}>
       {({ holders, readers, grants }) => {
         const nameOf = (holder: string): string | undefined => holders.find(([candidate]) => candidate === holder)?.[1];
         const allow = async (): Promise<void> => {
-          const warnings = await setGrant(holderPath, kv.path + path, level);
-          showToast(
-            [`${nameOf(holderPath)} now has access to ${verbatim(kv.path + path)}.`, ...warnings.map(serverText)].join(
-              " ",
-            ),
-          );
+          await setGrant(holderPath, kv.path + path, level);
+          showToast(`${nameOf(holderPath)} now has ${describeLevel(level)} access to ${verbatim(kv.path + path)}.`);
           onClose();
         };
         return (
@@ -111,14 +149,11 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
             ) : null}
             <WarningList warnings={readers?.warnings ?? []} />
             {grants.length ? (
-              <ul>
-                {grants.map((grant) => (
-                  <li key={grant.id + grant.path}>
-                    {nameOf(`identity/${grant.kind}/id/${grant.id}`) ?? verbatim(grant.name)} has{" "}
-                    {describeLevel(grant.level)} access to <code>{grant.path}</code>
-                  </li>
-                ))}
-              </ul>
+              <GrantList
+                grants={grants}
+                nameOf={(grant) => nameOf(holderOf(grant)) ?? verbatim(grant.name)}
+                onChanged={query.reload}
+              />
             ) : null}
             {holders.length ? (
               <Form action={allow} submitLabel="Grant access" onCancel={onClose}>
@@ -137,8 +172,8 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
                 />
                 <p class="quiet">{LEVEL_HINTS[level]}</p>
                 <GrantWarnings
-                  dryRun={async () => (holderPath ? setGrant(holderPath, kv.path + path, level, true) : [])}
-                  inputs={[holderPath, level]}
+                  dryRun={async () => (holderPath ? previewGrant(holderPath, kv.path + path, level) : [])}
+                  inputs={[holderPath, level, grants]}
                 />
               </Form>
             ) : (

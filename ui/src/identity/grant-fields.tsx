@@ -1,9 +1,10 @@
 import type { JSX } from "preact";
 import { useId } from "preact/hooks";
-import { listKeys, nullOnClientError } from "../api";
+import { listKeys, nullIfDenied } from "../api";
 import { Field } from "../components/field";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
+import { errorText } from "../error-text";
 import type { KvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
 import { GRANT_LEVELS, type GrantLevel, LEVEL_HINTS, resolveGrantPath } from "./grants-api";
@@ -79,15 +80,17 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
   const datalistId = useId();
   const input = value.trim().replace(/^\/+/, "");
   const parent = input.replace(/[^/]*\/*$/, "");
-  const listing = useQuery(async () => {
-    const names = kv ? await nullOnClientError(listKeys(kv.encodedApiPath("metadata", parent))) : null;
-    return names && { above: parent, paths: names.map((name) => parent + name) };
-  }, [kv?.path, parent]).value;
+  const { value: paths, error } = useQuery(async () => {
+    const names = kv ? await nullIfDenied(listKeys(kv.encodedApiPath("metadata", parent))) : null;
+    return names && names.map((name) => parent + name);
+  }, [kv, parent]);
   const hint = (): string => {
     if (!input) return "For example, family or family/wifi. Leave empty to grant access to the whole mount.";
-    if (listing?.above !== parent) return "";
-    if (listing.paths.includes(input) && !input.endsWith("/")) return "The grant applies only to this secret.";
-    return listing.paths.includes(input.replace(/\/*$/, "/"))
+    if (error) return errorText(error);
+    if (paths === null) return "You cannot see whether this exists. The grant applies to a folder with this name.";
+    if (!paths) return "";
+    if (paths.includes(input) && !input.endsWith("/")) return "The grant applies only to this secret.";
+    return paths.includes(input.replace(/\/*$/, "/"))
       ? "The grant applies to everything in this folder."
       : "This folder does not exist yet. The grant will apply to secrets that are stored there later.";
   };
@@ -102,7 +105,7 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
         hint={hint()}
       />
       <datalist id={datalistId}>
-        {listing?.paths.map((path) => (
+        {paths?.map((path) => (
           <option key={path} value={path} />
         ))}
       </datalist>

@@ -1,6 +1,6 @@
 // Grants: who may use which secret or folder. The server stores and enforces them, see sys/grants.
 
-import { apiRequest, get, listKeys, nullOnClientError, post } from "../api";
+import { ALL_WARNINGS, apiRequest, type Data, get, listKeys, nullIfDenied, patch, post } from "../api";
 import type { KvMount } from "../secrets/kv";
 
 export const GRANT_LEVELS = [
@@ -50,7 +50,7 @@ export async function resolveGrantPath(kv: KvMount, input: string): Promise<stri
   const last = segments.pop();
   if (last === undefined) return "";
   const folder = segments.map((segment) => `${segment}/`).join("");
-  const siblings = (await nullOnClientError(listKeys(kv.encodedApiPath("metadata", folder)))) ?? [];
+  const siblings = (await nullIfDenied(listKeys(kv.encodedApiPath("metadata", folder)))) ?? [];
   return folder + last + (siblings.includes(last) && !/\/\s*$/.test(input) ? "" : "/");
 }
 
@@ -64,21 +64,32 @@ export const fetchHolderGrants = async (holder: string): Promise<GrantsByPath> =
 export const fetchGrantsForPath = async (path: string): Promise<GrantWithHolder[]> =>
   (await get<{ grants: GrantWithHolder[] }>(`sys/grants?${new URLSearchParams({ path })}`)).grants;
 
-/** Set the level for a path, or remove its grant with null. Returns the server's warnings about the effect. */
-export const setGrant = async (
-  holder: string,
-  path: string,
-  level: GrantLevel | null,
-  dryRun = false,
-): Promise<string[]> =>
-  (await apiRequest("PATCH", grantsPath(holder), { grants: { [path]: level }, dry_run: dryRun })).warnings;
+/** Send a change as a dry run, and return the server's warnings about its effect. */
+const preview = async (method: string, path: string, body: Data): Promise<string[]> =>
+  (await apiRequest(method, path, { ...body, dry_run: true }, { hiddenWarnings: ALL_WARNINGS })).warnings;
+
+/** Set the level for a path, or remove its grant with null. */
+export const setGrant = (holder: string, path: string, level: GrantLevel | null): Promise<unknown> =>
+  patch(grantsPath(holder), { grants: { [path]: level } });
+
+/** Return the warnings about what `setGrant` would do. */
+export async function previewGrant(holder: string, path: string, level: GrantLevel): Promise<string[]> {
+  const [grants, warnings] = await Promise.all([
+    nullIfDenied(fetchHolderGrants(holder)),
+    preview("PATCH", grantsPath(holder), { grants: { [path]: level } }),
+  ]);
+  const current = grants?.[path] ?? level;
+  return current === level ? warnings : [`This replaces the grant of ${describeLevel(current)} access.`, ...warnings];
+}
 
 export const fetchGeneratedPolicies = async (holder: string): Promise<Record<string, GeneratedPolicy>> =>
   (await get<{ policies: Record<string, GeneratedPolicy> }>(grantsPath(holder, "generated-policies/"))).policies;
 
-/** Replace the generated policies that have no flags with grants. Returns the server's warnings. */
-export const convertPolicies = async (holder: string, dryRun = false): Promise<string[]> =>
-  (await apiRequest("POST", grantsPath(holder, "convert/"), { dry_run: dryRun })).warnings;
+/** Replace the generated policies that have no flags with grants. */
+export const convertPolicies = (holder: string): Promise<unknown> => post(grantsPath(holder, "convert/"));
+
+export const previewConversion = (holder: string): Promise<string[]> =>
+  preview("POST", grantsPath(holder, "convert/"), {});
 
 /** Remove a policy, given in lowercase, from an entity or group. The policy itself is kept. */
 export async function detachPolicy(holder: string, policy: string): Promise<void> {

@@ -1,17 +1,19 @@
 import { Folder, KeyRound, Plus, X } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
+import { nullIfDenied } from "../api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
 import { DialogButton } from "../components/dialog-button";
 import { Form } from "../components/form";
 import { ListItem } from "../components/list-item";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
-import { showErrorToast, showToast } from "../components/toast";
+import { showErrorToast } from "../components/toast";
 import { routeHref } from "../router";
 import { type KvMount, listKvMounts, toKvMount } from "../secrets/kv";
-import { serverText, verbatim } from "../translation";
+import { verbatim } from "../translation";
 import { EMPTY_GRANT, type GrantDraft, GrantFields, toGrant } from "./grant-fields";
 import { GrantWarnings } from "./grant-warnings";
 import {
@@ -22,6 +24,8 @@ import {
   fetchHolderGrants,
   type GrantLevel,
   isSecretPath,
+  previewConversion,
+  previewGrant,
   setGrant,
 } from "./grants-api";
 
@@ -43,18 +47,34 @@ interface Props {
  * Lists and edits the grants of an entity or group, and the policies that earlier releases generated instead of grants.
  */
 export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | null {
-  const query = useQuery(async () => {
-    const [mounts, grants, generated] = await Promise.all([
-      listKvMounts(),
-      fetchHolderGrants(path),
-      fetchGeneratedPolicies(path),
-    ]);
-    return { kvs: mounts.map(toKvMount), grants: Object.entries(grants), generated: Object.entries(generated) };
-  }, [path, policies.join()]);
-  if (!query.value?.kvs.length) return null;
+  const query = useQuery(
+    async () => {
+      const [mounts, access] = await Promise.all([
+        listKvMounts(),
+        nullIfDenied(Promise.all([fetchHolderGrants(path), fetchGeneratedPolicies(path)])),
+      ]);
+      return (
+        access && {
+          kvs: mounts.map(toKvMount),
+          grants: Object.entries(access[0]),
+          generated: Object.entries(access[1]),
+        }
+      );
+    },
+    [path],
+    policies,
+  );
+  if (query.value === null) {
+    return (
+      <Card title="Access to secrets">
+        <p class="quiet">You do not have permission to see the grants.</p>
+      </Card>
+    );
+  }
+  if (!query.value) return null;
   const { kvs, grants, generated } = query.value;
-  const handleDone = (warnings: string[]): void => {
-    if (warnings.length) showToast(warnings.map(serverText).join(" "));
+  if (!kvs.length && !grants.length && !generated.length) return null;
+  const handleDone = (): void => {
     query.reload();
     onChanged();
   };
@@ -62,40 +82,46 @@ export function GrantsCard({ path, policies, onChanged }: Props): JSX.Element | 
     <Card
       title="Access to secrets"
       actions={
-        <DialogButton label="Add grant" icon={Plus}>
-          {(close) => <AddGrantForm path={path} kvs={kvs} onDone={handleDone} onClose={close} />}
-        </DialogButton>
+        kvs.length ? (
+          <DialogButton label="Add grant" icon={Plus}>
+            {(close) => <AddGrantForm path={path} kvs={kvs} onDone={handleDone} onClose={close} />}
+          </DialogButton>
+        ) : null
       }
     >
       {grants.length || generated.length ? (
-        <ul class="list">
-          {grants.map(([grantPath, level]) => (
-            <GrantRow
-              key={grantPath}
-              kvs={kvs}
-              path={grantPath}
-              level={level}
-              onRemove={() => setGrant(path, grantPath, null).then(handleDone)}
-            />
-          ))}
-          {generated.map(([name, { path: grantPath, level, flags }]) => (
-            <GrantRow
-              key={`policy ${name}`}
-              kvs={kvs}
-              path={grantPath}
-              level={level}
-              policy={name}
-              flagged={flags.length > 0}
-              onRemove={() => detachPolicy(path, name).then(() => handleDone([]))}
-            >
-              {flags.map((flag) => (
-                <Badge key={flag} kind="bad">
-                  {FLAG_LABELS[flag] ?? flag}
-                </Badge>
+        <SearchableList items={grants} label="Search grants" textOf={([grantPath]) => grantPath}>
+          {(matches) => (
+            <ul class="list wrapped">
+              {matches.map(([grantPath, level]) => (
+                <GrantRow
+                  key={grantPath}
+                  kvs={kvs}
+                  path={grantPath}
+                  level={level}
+                  onRemove={() => setGrant(path, grantPath, null).then(handleDone)}
+                />
               ))}
-            </GrantRow>
-          ))}
-        </ul>
+              {generated.map(([name, { path: grantPath, level, flags }]) => (
+                <GrantRow
+                  key={`policy ${name}`}
+                  kvs={kvs}
+                  path={grantPath}
+                  level={level}
+                  policy={name}
+                  flagged={flags.length > 0}
+                  onRemove={() => detachPolicy(path, name).then(handleDone)}
+                >
+                  {flags.map((flag) => (
+                    <Badge key={flag} kind="bad">
+                      {FLAG_LABELS[flag] ?? flag}
+                    </Badge>
+                  ))}
+                </GrantRow>
+              ))}
+            </ul>
+          )}
+        </SearchableList>
       ) : (
         <p class="quiet">No grants. Policies may still give access to secrets.</p>
       )}
@@ -148,7 +174,7 @@ function GrantRow({ kvs, path, level, policy, flagged, onRemove, children }: Gra
 
 interface ChangeProps {
   path: string;
-  onDone: (warnings: string[]) => void;
+  onDone: () => void;
 }
 
 function AddGrantForm({
@@ -158,19 +184,20 @@ function AddGrantForm({
   onClose,
 }: ChangeProps & { kvs: KvMount[]; onClose: () => void }): JSX.Element {
   const [draft, setDraft] = useState<GrantDraft>({ ...EMPTY_GRANT, level: "reader" });
-  const send = async (dryRun: boolean): Promise<string[]> => {
+  const preview = async (): Promise<string[]> => {
     const grant = await toGrant(draft, kvs);
-    return grant ? setGrant(path, grant.path, grant.level, dryRun) : [];
+    return grant ? previewGrant(path, grant.path, grant.level) : [];
   };
   const save = async (): Promise<void> => {
-    const warnings = await send(false);
+    const grant = await toGrant(draft, kvs);
+    if (grant) await setGrant(path, grant.path, grant.level);
     onClose();
-    onDone(warnings);
+    onDone();
   };
   return (
     <Form action={save} submitLabel="Grant access" onCancel={onClose}>
       <GrantFields kvs={kvs} value={draft} onChange={setDraft} />
-      <GrantWarnings dryRun={() => send(true)} inputs={[draft]} />
+      <GrantWarnings dryRun={preview} inputs={[path, draft]} />
     </Form>
   );
 }
@@ -180,7 +207,7 @@ function ConvertPoliciesButton({ path, onDone }: ChangeProps): JSX.Element {
   const convert = async (close: () => void): Promise<void> => {
     await convertPolicies(path);
     close();
-    onDone([]);
+    onDone();
   };
   return (
     <DialogButton label="Convert policies to grants">
@@ -190,7 +217,7 @@ function ConvertPoliciesButton({ path, onDone }: ChangeProps): JSX.Element {
             An earlier release stored this access as policies. Convert them to grants so that access can follow a folder
             when an administrator moves it.
           </p>
-          <GrantWarnings dryRun={() => convertPolicies(path, true)} inputs={[path]} />
+          <GrantWarnings dryRun={() => previewConversion(path)} inputs={[path]} />
         </Form>
       )}
     </DialogButton>

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { encodePath, get, listWithInfo, remove } from "../api";
+import { encodePath, get, nullIfDenied, remove } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Breadcrumbs } from "../components/breadcrumbs";
 import { ConfirmButton } from "../components/confirm-button";
@@ -10,12 +10,9 @@ import { navigate } from "../router";
 import { verbatim } from "../translation";
 import { GrantsCard } from "./grants";
 import { GroupMembersCard } from "./group-members";
-import { type Entity, entityChoiceName, type Group } from "./model";
-
-function entityNameById(entities: Record<string, Entity> | undefined, id: string): string {
-  const entity = entities?.[id];
-  return entity ? entityChoiceName(entity) : id;
-}
+import { GroupUses } from "./group-uses";
+import { listHolders } from "./holder-checklist";
+import type { Group } from "./model";
 
 /** Shows a group's grants, policies and members. `path` is the group ID. */
 export function GroupPage({ path: id }: { path: string }): JSX.Element {
@@ -23,15 +20,11 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
   const query = useQuery(async () => {
     const [group, entities, may] = await Promise.all([
       get<Group>(encodePath(path)),
-      listWithInfo<Entity>("identity/entity/id"),
+      nullIfDenied(listHolders("entity")),
       fetchCapabilities(path),
     ]);
-    return {
-      group,
-      may,
-      entities: entities.keys.map((entityId) => [entityId, entityNameById(entities.key_info, entityId)] as const),
-    };
-  }, []);
+    return { group, may, entities: entities ?? [] };
+  }, [path]);
   const handleDelete = async (): Promise<void> => {
     await remove(encodePath(path));
     navigate("people");
@@ -54,16 +47,17 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
               <GrantsCard path={encodePath(path)} policies={group.policies ?? []} onChanged={query.reload} />
             ) : null}
             <GroupMembersCard
-              key={group.policies?.join()}
               path={encodePath(path)}
               group={group}
               entities={entities}
               mayChange={may(path, "update")}
+              onChanged={query.reload}
             />
             {may(path, "delete") ? (
               <ConfirmButton
                 label="Delete"
-                question={`Delete the group ${verbatim(group.name)}?`}
+                question={`Delete the group ${verbatim(group.name)}? Its members lose the access that it gives them.`}
+                details={<GroupUses groupId={group.id} />}
                 action={handleDelete}
               />
             ) : null}

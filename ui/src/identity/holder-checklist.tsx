@@ -1,7 +1,8 @@
 import type { JSX } from "preact";
 import { listWithInfo } from "../api";
 import { Checkbox } from "../components/checkbox";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { SearchableList } from "../components/searchable-list";
+import { MAX_ROWS } from "../components/truncation-notice";
 import { verbatim } from "../translation";
 import { type Entity, entityChoiceName } from "./model";
 
@@ -30,20 +31,27 @@ interface Props {
 /** Lets the user select entities or groups. Renders nothing if there are none. */
 export function HolderChecklist({ legend, holders, value, onChange }: Props): JSX.Element | null {
   if (!holders.length) return null;
+  // In a list that is cut off, the selected holders come first, so that they are seen without a search.
+  const selected = new Set(value);
+  const ordered =
+    holders.length > MAX_ROWS
+      ? [...holders].sort((a, b) => Number(selected.has(b.id)) - Number(selected.has(a.id)))
+      : holders;
   return (
     <fieldset>
       <legend>{legend}</legend>
-      <TruncationNotice total={holders.length} />
-      {holders
-        .filter(({ id }, index) => index < MAX_ROWS || value.includes(id))
-        .map(({ id, name }) => (
-          <Checkbox
-            key={id}
-            label={verbatim(name)}
-            checked={value.includes(id)}
-            onChange={(checked) => onChange(checked ? [...value, id] : value.filter((other) => other !== id))}
-          />
-        ))}
+      <SearchableList items={ordered} label={`Search ${legend.toLowerCase()}`} textOf={({ name }) => name}>
+        {(matches) =>
+          matches.map(({ id, name }) => (
+            <Checkbox
+              key={id}
+              label={verbatim(name)}
+              checked={selected.has(id)}
+              onChange={(checked) => onChange(checked ? [...value, id] : value.filter((other) => other !== id))}
+            />
+          ))
+        }
+      </SearchableList>
     </fieldset>
   );
 }

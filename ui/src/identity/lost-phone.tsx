@@ -28,7 +28,7 @@ interface Props {
 /** Renders a button that removes a user's authenticator and revokes their sessions, whatever their auth method. */
 export function LostPhoneButton(props: Props): JSX.Element | null {
   const path = entityOperationPath(props.entity.id, "lost-phone");
-  const allowed = useQuery(async () => (await fetchCapabilities(path))(path, "update"), []).value;
+  const allowed = useQuery(async () => (await fetchCapabilities(path))(path, "update"), [path]).value;
   return allowed ? (
     <DialogButton label="Lost phone" icon={Smartphone}>
       {(close) => <LostPhoneForm {...props} onClose={close} />}

@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { fetchMfaStatus, type MfaStatus } from "../account/mfa-api";
-import { get, hasStatus, post } from "../api";
+import { get, nullIfMissing, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Card } from "../components/card";
@@ -21,9 +21,8 @@ export function MfaBadge({ status }: { status?: MfaStatus | null }): JSX.Element
   return status.required ? <Badge kind="soon">2FA not set up</Badge> : <Badge>2FA off</Badge>;
 }
 
-/** Loads and renders an entity's MFA badge. Reloads when the `entity` object changes. */
-export function EntityMfaBadge({ entity }: { entity: { id: string } }): JSX.Element | null {
-  return <MfaBadge status={useQuery(() => fetchMfaStatus(entity.id), [entity]).value} />;
+export function EntityMfaBadge({ entityId, reloadCount }: { entityId: string; reloadCount: number }): JSX.Element {
+  return <MfaBadge status={useQuery(() => fetchMfaStatus(entityId), [entityId], reloadCount).value} />;
 }
 
 /** List the auth mounts for which MFA is or can be required. Empty if the token may not change that. */
@@ -32,10 +31,7 @@ async function fetchMfaRequirements(): Promise<{ path: string; accessor: string;
   if (!may(REQUIRE_MFA_PATH, "update") || !may(ENFORCEMENT_PATH, "read", "update")) return [];
   const [mounts, enforcement] = await Promise.all([
     get<Record<string, { type: string; accessor: string }>>("sys/auth"),
-    get<{ auth_method_accessors: string[] }>(ENFORCEMENT_PATH).catch((error) => {
-      if (hasStatus(error, 404)) return null;
-      throw error;
-    }),
+    nullIfMissing(get<{ auth_method_accessors: string[] }>(ENFORCEMENT_PATH)),
   ]);
   const required = enforcement?.auth_method_accessors ?? [];
   return Object.entries(mounts)

@@ -27,9 +27,13 @@ export interface Group {
   type: string;
   policies: string[] | null;
   member_entity_ids: string[] | null;
+  parent_group_ids?: string[] | null;
   /** Only in list responses. */
   num_member_entities?: number;
 }
+
+/** The attributes of a field for the name of an entity, a group or an alias. */
+export const IDENTITY_NAME_FIELD = { required: true, pattern: ".*\\S.*", title: "Enter a name." } as const;
 
 /** Check whether an entity has a server-generated name, as those created by a login do. */
 export const isGeneratedEntityName = (name: string): boolean => /^entity_[0-9a-f]{8}$/.test(name);

@@ -14,6 +14,7 @@ import type { GrantsByPath } from "./grants-api";
 import { type NewCredentials, NewCredentialsDisplay } from "./new-credentials";
 import { listInternalGroups, type Profile, ProfileFields } from "./profile";
 import { InitialPasswordField } from "./reset-password";
+import { USERNAME_FIELD } from "./userpass";
 import { createUser } from "./users-api";
 
 const ADDITIONAL_GRANT: GrantDraft = { ...EMPTY_GRANT, level: "reader" };
@@ -41,7 +42,7 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
   };
   if (credentials) {
     return (
-      <Dialog title={`User ${verbatim(name)} added`} onClose={onClose}>
+      <Dialog title={`User ${verbatim(name.trim())} added`} onClose={onClose}>
         <NewCredentialsDisplay {...credentials} onClose={onClose} />
       </Dialog>
     );
@@ -51,16 +52,12 @@ export function NewUserDialog({ onClose, onAdded }: { onClose: () => void; onAdd
       <QueryResult query={query}>
         {({ kvs, groups }) => (
           <Form action={add} submitLabel="Add" onCancel={onClose}>
-            <Field
-              label="Username"
-              required
-              autofocus
-              pattern="[\w.@\-]+"
-              value={name}
-              onValueChange={setName}
-              hint="Use letters, digits, dots and hyphens."
+            <Field label="Username" {...USERNAME_FIELD} autofocus value={name} onValueChange={setName} />
+            <ProfileFields
+              value={profile}
+              groups={groups}
+              onChange={(field, value) => setProfile({ ...profile, [field]: value })}
             />
-            <ProfileFields value={profile} groups={groups} onChange={setProfile} />
             <InitialPasswordField value={password} onValueChange={setPassword} />
             {kvs.length ? (
               <fieldset>

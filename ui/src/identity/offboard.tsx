@@ -1,12 +1,13 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, type ApiResponse } from "../api";
+import { ALL_WARNINGS, type Data, save } from "../api";
 import { Button } from "../components/button";
 import { copyToClipboard } from "../components/clipboard";
 import { Dialog } from "../components/dialog";
+import { saveTextAsFile } from "../components/download";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
-import { navigate } from "../router";
+import { navigate, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
@@ -57,7 +58,7 @@ export function OffboardButton({ entity }: { entity: Entity }): JSX.Element {
       result={`${name} deleted.`}
       pronoun="they"
       nextRoute="people"
-      request={() => apiRequest<OffboardReport>("POST", entityOperationPath(entity.id, "offboard"), {})}
+      path={entityOperationPath(entity.id, "offboard")}
     >
       <p>
         Delete {name}? This revokes their sessions and dynamic credentials, and disables their webhooks. You will then
@@ -79,25 +80,37 @@ interface RemovalProps {
   result: string;
   pronoun: "they" | "it";
   nextRoute: string;
-  request: () => Promise<ApiResponse<OffboardReport>>;
+  /** The request that removes it. */
+  path: string;
+  body?: Data;
   /** The question that the user confirms. */
   children: ComponentChildren;
 }
 
 /** Renders a button that removes a user or machine, and then reports what needs manual follow-up. */
-export function RemovalButton({ label, result, pronoun, nextRoute, request, children }: RemovalProps): JSX.Element {
+export function RemovalButton({
+  label,
+  result,
+  pronoun,
+  nextRoute,
+  path,
+  body = {},
+  children,
+}: RemovalProps): JSX.Element {
   const [confirming, setConfirming] = useState(false);
   const [report, setReport] = useState<[string, string[]][] | null>(null);
-  const leave = (): void => navigate(nextRoute);
+  const leave = (): void => {
+    setReport(null);
+    navigate(nextRoute);
+  };
   const offboard = async (): Promise<void> => {
-    const { data, warnings } = await request();
+    const { data, warnings } = await save<OffboardReport>(path, body, ALL_WARNINGS); // The report has them.
     const sections = reportSections(data, warnings, pronoun);
     setConfirming(false);
     if (sections.length) return setReport(sections);
     showToast(result);
     leave();
   };
-  const text = (report ?? []).map(([heading, lines]) => [`${heading}:`, ...lines].join("\n")).join("\n\n");
   return (
     <>
       <Button label={label} kind="danger" onClick={() => setConfirming(true)} />
@@ -110,22 +123,20 @@ export function RemovalButton({ label, result, pronoun, nextRoute, request, chil
       ) : null}
       {report ? (
         <Dialog title={result} onClose={leave}>
-          <p>This report will not be shown again.</p>
-          <ReportSections sections={report} />
-          <div class="buttons">
-            <Button label="Copy" kind="main" onClick={() => void copyToClipboard(text, "the report")} />
-            <Button label="Done" onClick={leave} />
-          </div>
+          <Report sections={report} onDone={leave} />
         </Dialog>
       ) : null}
     </>
   );
 }
 
-export function ReportSections({ sections }: { sections: [string, string[]][] }): JSX.Element {
+/** Shows what needs manual follow-up after a revocation. The server cannot produce this report again. */
+export function Report({ sections, onDone }: { sections: [string, string[]][]; onDone: () => void }): JSX.Element {
+  useUnsavedChangesWarning(true, "Close this report? It will not be shown again.");
+  const text = sections.map(([heading, lines]) => [`${heading}:`, ...lines].join("\n")).join("\n\n");
   return (
     <>
-      {" "}
+      <p>This report will not be shown again.</p>
       {sections.map(([heading, lines]) => (
         <section key={heading}>
           <h3>{heading}</h3>
@@ -136,6 +147,11 @@ export function ReportSections({ sections }: { sections: [string, string[]][] })
           </ul>
         </section>
       ))}
+      <div class="buttons">
+        <Button label="Copy" kind="main" onClick={() => void copyToClipboard(text, "the report")} />
+        <Button label="Download" onClick={() => saveTextAsFile(`${text}\n`, "caveau-report.txt")} />
+        <Button label="Done" onClick={onDone} />
+      </div>
     </>
   );
 }

@@ -2,7 +2,7 @@ import { Plus, Server, UserPlus, Users } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { listMfaStatuses } from "../account/mfa-api";
-import { listWithInfo } from "../api";
+import { listWithInfo, nullIfDenied } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
@@ -10,8 +10,9 @@ import { EmptyState } from "../components/empty-state";
 import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
-import { VirtualList } from "../components/virtual-list";
+import { pluralize } from "../format";
 import { machinesOf } from "../machines/machines-api";
 import { PasskeySettingsCard } from "../passkeys/settings";
 import { routeHref } from "../router";
@@ -43,11 +44,10 @@ function describeLogins(entity: Entity): string {
 export function PeoplePage(): JSX.Element {
   const [adding, setAdding] = useState<"" | "person" | "entity" | "group">("");
   const query = useQuery(async () => {
-    const [entities, groups, may, twoFactor] = await Promise.all([
+    const [entities, groups, may] = await Promise.all([
       listWithInfo<Entity>("identity/entity/id"),
-      listWithInfo<Group>("identity/group/id"),
+      nullIfDenied(listWithInfo<Group>("identity/group/id")),
       fetchCapabilities(...CREATE_USER_REQUIRED_PATHS),
-      listMfaStatuses(),
     ]);
     const sorted = Object.entries(entities.key_info ?? {})
       .map(([id, entity]) => ({ ...entity, id }))
@@ -56,29 +56,46 @@ export function PeoplePage(): JSX.Element {
     return {
       users: sorted.filter((entity) => !isMachine(entity)),
       machines: sorted.filter((entity) => isMachine(entity) && !onMachinesPage.has(entity.id)),
-      groups,
+      groups:
+        groups &&
+        Object.entries(groups.key_info ?? {})
+          .map(([id, group]) => ({ ...group, id }))
+          .sort((a, b) => a.name.localeCompare(b.name)),
       may,
-      twoFactor,
     };
   }, []);
+  const twoFactor = useQuery(listMfaStatuses, [], query.value?.users);
   const isAdministrator = useAdministratorCheck();
   const close = (): void => setAdding("");
   const may = query.value?.may;
   const addButton = may && CREATE_USER_REQUIRED_PATHS.every((path) => may(path, "update")) && (
     <Button label="Add user" icon={UserPlus} kind="main" onClick={() => setAdding("person")} />
   );
-  const renderEntity = (entity: Entity, attributes: JSX.HTMLAttributes<HTMLLIElement>): JSX.Element => (
+  const renderEntity = (entity: Entity): JSX.Element => (
     <ListItem
-      {...attributes}
+      key={entity.id}
       icon={isMachine(entity) ? Server : undefined}
       name={entityDisplayName(entity)}
       subtitle={describeLogins(entity)}
       href={routeHref("entity", entity.id)}
     >
       {isAdministrator(entity) ? <AdministratorBadge /> : null}
-      {entity.aliases?.length && !isMachine(entity) ? <MfaBadge status={query.value?.twoFactor[entity.id]} /> : null}
+      {entity.aliases?.length && !isMachine(entity) ? <MfaBadge status={twoFactor.value?.[entity.id]} /> : null}
       {entity.disabled ? <Badge kind="bad">disabled</Badge> : null}
     </ListItem>
+  );
+  const renderEntities = (entities: Entity[], label: string, searchLabel: string): JSX.Element => (
+    <SearchableList
+      items={entities}
+      label={searchLabel}
+      textOf={(entity) => `${entity.name} ${describeLogins(entity)}`}
+    >
+      {(matches) => (
+        <ul class="list wrapped" aria-label={label}>
+          {matches.map(renderEntity)}
+        </ul>
+      )}
+    </SearchableList>
   );
   return (
     <>
@@ -92,9 +109,7 @@ export function PeoplePage(): JSX.Element {
         {({ users, machines, groups, may }) => (
           <>
             {users.length ? (
-              <VirtualList label="Users" items={users}>
-                {renderEntity}
-              </VirtualList>
+              renderEntities(users, "Users", "Search users")
             ) : (
               <EmptyState icon={Users} title="No users yet" text="Users appear here after their first login.">
                 {addButton}
@@ -107,22 +122,24 @@ export function PeoplePage(): JSX.Element {
                   <Button label="New group" icon={Plus} onClick={() => setAdding("group")} />
                 ) : null}
               </div>
-              {groups.keys.length ? (
-                <ul class="list">
-                  {groups.keys.map((id) => {
-                    const group = groups.key_info?.[id];
-                    const memberCount = group?.num_member_entities ?? 0;
-                    return (
-                      <ListItem
-                        key={id}
-                        icon={Users}
-                        name={group?.name ?? id}
-                        subtitle={memberCount === 1 ? "1 member" : `${memberCount} members`}
-                        href={routeHref("group", id)}
-                      />
-                    );
-                  })}
-                </ul>
+              {!groups ? (
+                <p class="quiet">You do not have permission to list the groups.</p>
+              ) : groups.length ? (
+                <SearchableList items={groups} label="Search groups" textOf={({ name }) => name}>
+                  {(matches) => (
+                    <ul class="list">
+                      {matches.map(({ id, name, num_member_entities: memberCount = 0 }) => (
+                        <ListItem
+                          key={id}
+                          icon={Users}
+                          name={name}
+                          subtitle={pluralize(memberCount, "member")}
+                          href={routeHref("group", id)}
+                        />
+                      ))}
+                    </ul>
+                  )}
+                </SearchableList>
               ) : (
                 <p class="quiet">No groups yet. Use a group to give several users the same permissions.</p>
               )}
@@ -132,13 +149,11 @@ export function PeoplePage(): JSX.Element {
                 <div class="page-head">
                   <h2>CI jobs and other clients</h2>
                 </div>
-                <VirtualList label="CI jobs and other clients" items={machines}>
-                  {renderEntity}
-                </VirtualList>
+                {renderEntities(machines, "CI jobs and other clients", "Search clients")}
               </section>
             ) : null}
             <PasskeySettingsCard />
-            <RequireMfaCard onChanged={query.reload} />
+            <RequireMfaCard onChanged={twoFactor.reload} />
           </>
         )}
       </QueryResult>

@@ -1,16 +1,17 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { get, listWithInfo, nullOnClientError, post } from "../api";
+import { get, listWithInfo, nullIfDenied, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
-import { Checkbox } from "../components/checkbox";
 import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { SaveForm } from "../components/save-form";
+import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
 import { verbatim } from "../translation";
-import { type Entity, entityDisplayName, type Group, isGeneratedEntityName } from "./model";
+import { HolderChecklist } from "./holder-checklist";
+import { type Entity, entityDisplayName, type Group, IDENTITY_NAME_FIELD, isGeneratedEntityName } from "./model";
 import "./profile.css";
 
 /** What OIDC applications learn about a user, apart from the username. */
@@ -27,7 +28,7 @@ const groupPath = (id: string): string => `identity/group/id/${id}`;
 
 /** List the groups whose members are managed here, or none if the token may not list groups. */
 export async function listInternalGroups(): Promise<GroupName[]> {
-  const response = await nullOnClientError(listWithInfo<Group>("identity/group/id"));
+  const response = await nullIfDenied(listWithInfo<Group>("identity/group/id"));
   return (response?.keys ?? [])
     .filter((id) => response?.key_info?.[id]?.type !== "external")
     .map((id) => ({ id, name: response?.key_info?.[id]?.name ?? id }))
@@ -38,36 +39,27 @@ interface FieldsProps {
   value: Profile;
   /** The groups to offer. */
   groups: GroupName[];
-  onChange: (profile: Profile) => void;
+  onChange: <K extends keyof Profile>(field: K, value: Profile[K]) => void;
 }
 
 /** Renders the fields for a user's full name, email address and groups. */
 export function ProfileFields({ value, groups, onChange }: FieldsProps): JSX.Element {
-  const setMember = (id: string, isMember: boolean): void =>
-    onChange({ ...value, groups: isMember ? [...value.groups, id] : value.groups.filter((other) => other !== id) });
   return (
     <>
-      <Field label="Full name" value={value.fullName} onValueChange={(fullName) => onChange({ ...value, fullName })} />
+      <Field label="Full name" value={value.fullName} onValueChange={(fullName) => onChange("fullName", fullName)} />
       <Field
         label="Email address"
         type="email"
         hint="Many applications need an address. They trust it, and may use it to find the user's existing account."
         value={value.email}
-        onValueChange={(email) => onChange({ ...value, email })}
+        onValueChange={(email) => onChange("email", email)}
       />
-      {groups.length ? (
-        <fieldset>
-          <legend>Groups</legend>
-          {groups.map(({ id, name }) => (
-            <Checkbox
-              key={id}
-              label={verbatim(name)}
-              checked={value.groups.includes(id)}
-              onChange={(checked) => setMember(id, checked)}
-            />
-          ))}
-        </fieldset>
-      ) : null}
+      <HolderChecklist
+        legend="Groups"
+        holders={groups}
+        value={value.groups}
+        onChange={(ids) => onChange("groups", ids)}
+      />
     </>
   );
 }
@@ -83,42 +75,47 @@ async function setMembership(groupId: string, entityId: string, isMember: boolea
   await post(groupPath(groupId), { member_entity_ids: isMember ? [...others, entityId] : others });
 }
 
+const toProfile = ({ metadata, direct_group_ids: groups }: Entity): Profile => ({
+  fullName: metadata?.name ?? "",
+  email: metadata?.email ?? "",
+  groups: groups ?? [],
+});
+
+async function saveProfile(path: string, { fullName, email, groups }: Partial<Profile>): Promise<void> {
+  const entity = await get<Entity>(path);
+  if (fullName !== undefined || email !== undefined) {
+    const metadata = { ...entity.metadata }; // A write replaces all keys.
+    for (const [key, text] of Object.entries({ name: fullName, email })) {
+      if (text?.trim()) metadata[key] = text.trim();
+      else if (text !== undefined) delete metadata[key];
+    }
+    await post(path, { metadata });
+  }
+  if (!groups) return;
+  const current = entity.direct_group_ids ?? [];
+  for (const id of new Set([...current, ...groups])) {
+    if (groups.includes(id) !== current.includes(id)) await setMembership(id, entity.id, groups.includes(id));
+  }
+}
+
 /** Lets an administrator edit a user's full name, email address and groups. */
 export function ProfileCard({ path, entity, onChanged }: Props): JSX.Element {
-  const saved: Profile = {
-    fullName: entity.metadata?.name ?? "",
-    email: entity.metadata?.email ?? "",
-    groups: entity.direct_group_ids ?? [],
-  };
-  // The edits are compared with what the form started from, so that concurrent changes are not overwritten.
-  const [initial, setInitial] = useState(saved);
-  const [profile, setProfile] = useState(saved);
+  const draft = useDraft(toProfile(entity), {
+    read: async () => toProfile(await get<Entity>(path)),
+    write: (changes) => saveProfile(path, changes),
+    sets: ["groups"],
+  });
   const groups =
     useQuery(async () => {
       const internal = await listInternalGroups();
       const may = await fetchCapabilities(...internal.map(({ id }) => groupPath(id)));
       return internal.filter(({ id }) => may(groupPath(id), "read", "update"));
     }, []).value ?? [];
-  const save = async (): Promise<void> => {
-    if (profile.fullName !== initial.fullName || profile.email !== initial.email) {
-      // A write replaces all metadata, so the other keys are read again just before it.
-      const { name: _name, email: _email, ...metadata } = (await get<Entity>(path)).metadata ?? {};
-      if (profile.fullName.trim()) metadata.name = profile.fullName.trim();
-      if (profile.email.trim()) metadata.email = profile.email.trim();
-      await post(path, { metadata });
-    }
-    for (const { id } of groups) {
-      const isMember = profile.groups.includes(id);
-      if (isMember !== initial.groups.includes(id)) await setMembership(id, entity.id, isMember);
-    }
-    setInitial(profile);
-    onChanged();
-  };
   return (
     <Card title="Profile">
       {isGeneratedEntityName(entity.name) ? <UsernameOffer path={path} entity={entity} onChanged={onChanged} /> : null}
-      <SaveForm action={save}>
-        <ProfileFields value={profile} groups={groups} onChange={setProfile} />
+      <SaveForm action={() => draft.save().then(onChanged)}>
+        <ProfileFields value={draft.values} groups={groups} onChange={draft.set} />
       </SaveForm>
     </Card>
   );
@@ -142,7 +139,13 @@ function UsernameOffer({ path, entity, onChanged }: Props): JSX.Element {
               If this user has already logged in to an application, it may keep the name {verbatim(entity.name)}, or
               create a second account. Policies that mention the old name need the new one.
             </p>
-            <Field label="Username for applications" required autofocus value={username} onValueChange={setUsername} />
+            <Field
+              label="Username for applications"
+              {...IDENTITY_NAME_FIELD}
+              autofocus
+              value={username}
+              onValueChange={setUsername}
+            />
           </Form>
         )}
       </DialogButton>

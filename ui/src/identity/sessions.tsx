@@ -1,14 +1,14 @@
 import { LogOut, MonitorSmartphone } from "lucide-preact";
 import type { JSX } from "preact";
-import { type Data, get, nullOnClientError, save } from "../api";
+import { type Data, get, nullOnStatus, save } from "../api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { showErrorToast } from "../components/toast";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
 import { verbatim } from "../translation";
 
@@ -23,6 +23,13 @@ interface Session {
   expire_time: string | null;
 }
 
+const deviceName = ({ browser }: Session): string => browser || "Unknown device";
+
+function describeTimes({ issue_time, expire_time }: Session): string {
+  const expiry = expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire";
+  return `Logged in ${formatTimeAgo(issue_time)}, ${expiry}`;
+}
+
 interface Props {
   /** The API path of the sessions. */
   path: string;
@@ -33,8 +40,10 @@ interface Props {
 /** Lists a user's active sessions, with buttons to revoke them. Renders nothing if the token may not read them. */
 export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
   const query = useQuery(
-    () => nullOnClientError(get<{ sessions: Session[]; total: number; webhooks?: string[] }>(path)),
-    [path, reloadCount],
+    // The status is 400 for a token without an entity.
+    () => nullOnStatus(get<{ sessions: Session[]; total: number; webhooks?: string[] }>(path), 400, 403),
+    [path],
+    reloadCount,
   );
   if (query.value === null) return null;
   const revoke = (selector: Data): void => void save(`${path}/revoke`, selector).then(query.reload, showErrorToast);
@@ -59,24 +68,36 @@ export function SessionsCard({ path, reloadCount }: Props): JSX.Element | null {
         {(response) =>
           response?.total ? (
             <>
-              <TruncationNotice total={response.total} />
-              <ul class="list">
-                {sessions.slice(0, MAX_ROWS).map(({ accessor, browser, current, issue_time, expire_time }) => (
-                  <ListItem
-                    key={accessor}
-                    icon={MonitorSmartphone}
-                    isTranslatable
-                    name={browser || "Unknown device"}
-                    subtitle={`Logged in ${formatTimeAgo(issue_time)}, ${expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire"}`}
-                  >
-                    {current ? (
-                      <Badge kind="good">this device</Badge>
-                    ) : (
-                      <Button label="Revoke session" onClick={() => revoke({ accessor })} />
-                    )}
-                  </ListItem>
-                ))}
-              </ul>
+              {response.total > sessions.length ? (
+                <p class="quiet">
+                  Only the newest {sessions.length} of {response.total} sessions are listed.
+                </p>
+              ) : null}
+              <SearchableList
+                items={sessions}
+                label="Search sessions"
+                textOf={(each) => `${deviceName(each)} ${describeTimes(each)}`}
+              >
+                {(matches) => (
+                  <ul class="list wrapped">
+                    {matches.map((each) => (
+                      <ListItem
+                        key={each.accessor}
+                        icon={MonitorSmartphone}
+                        isTranslatable
+                        name={deviceName(each)}
+                        subtitle={describeTimes(each)}
+                      >
+                        {each.current ? (
+                          <Badge kind="good">this device</Badge>
+                        ) : (
+                          <Button label="Revoke session" onClick={() => revoke({ accessor: each.accessor })} />
+                        )}
+                      </ListItem>
+                    ))}
+                  </ul>
+                )}
+              </SearchableList>
             </>
           ) : (
             <p class="quiet">No active sessions.</p>

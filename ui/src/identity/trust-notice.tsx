@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { apiRequest, nullOnClientError } from "../api";
+import { apiRequest, nullIfDenied } from "../api";
 import { useQuery } from "../components/use-query";
 import { usePublicOrigin } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
@@ -11,7 +11,7 @@ interface Listener {
 
 async function fetchListeners(): Promise<Listener[]> {
   const options = { namespace: "" }; // only the root namespace has this path
-  const response = await nullOnClientError(
+  const response = await nullIfDenied(
     apiRequest<{ listeners: { config: Listener }[] }>("GET", "sys/config/state/sanitized", undefined, options),
   );
   return (response?.data.listeners ?? []).map(({ config }) => config);

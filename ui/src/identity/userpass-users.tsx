@@ -1,7 +1,7 @@
 import { Pencil, Trash2, UserPlus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, listKeys, nullOnClientError, post, remove } from "../api";
+import { create, encodePath, get, hasStatus, listKeys, nullIfDenied, post, remove } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { DialogButton } from "../components/dialog-button";
@@ -10,16 +10,21 @@ import { Form } from "../components/form";
 import { ListItem } from "../components/list-item";
 import { PolicyField } from "../components/policy-field";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
+import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
-import { parseNameList } from "../format";
+import { errorText } from "../error-text";
 import { verbatim } from "../translation";
+import { USERNAME_FIELD } from "./userpass";
 
 const userApiPath = (mount: string, name: string): string =>
   `auth/${encodePath(mount)}users/${encodeURIComponent(name)}`;
 
-/** `policies` is undefined if the user cannot be read. */
-function describePolicies(policies?: string[]): string {
+/** Fetch a user's policies, or null if the token may not read the user. */
+const fetchPolicies = (path: string): Promise<string[] | null> =>
+  nullIfDenied(get<{ token_policies: string[] }>(path).then((user) => user.token_policies));
+
+function describePolicies(policies: string[] | null): string {
   if (!policies) return "You cannot see this user's policies";
   return policies.length ? `Policies: ${policies.join(", ")}` : "No policies";
 }
@@ -28,129 +33,125 @@ function describePolicies(policies?: string[]): string {
 export function UserpassUsers({ mount }: { mount: string }): JSX.Element {
   const users = useQuery(async () => {
     const path = `auth/${mount}users/new`;
-    const may = await fetchCapabilities(path);
-    const usernames = await listKeys(`auth/${encodePath(mount)}users`);
-    const rows = usernames.slice(0, MAX_ROWS);
-    const settings = await Promise.all(
-      rows.map((username) => get<{ token_policies: string[] }>(userApiPath(mount, username)).catch(() => null)),
-    );
-    return {
-      count: usernames.length,
-      mayWrite: may(path, "create", "update"),
-      mayDelete: may(path, "delete"),
-      rows: rows.map((username, index) => ({ name: username, policies: settings[index]?.token_policies })),
-    };
-  }, []);
+    const [may, names] = await Promise.all([fetchCapabilities(path), listKeys(`auth/${encodePath(mount)}users`)]);
+    return { names, mayWrite: may(path, "create", "update"), mayDelete: may(path, "delete") };
+  }, [mount]);
   return (
     <section>
       <div class="page-head">
         <h2>Users</h2>
         {users.value?.mayWrite ? (
           <DialogButton label="Add user" icon={UserPlus}>
-            {(close) => <UserForm mount={mount} onClose={close} onSaved={users.reload} />}
+            {(close) => <NewUserForm mount={mount} onClose={close} onSaved={users.reload} />}
           </DialogButton>
         ) : null}
       </div>
       <QueryResult query={users}>
-        {({ rows, count, mayWrite, mayDelete }) => (
-          <>
-            <TruncationNotice total={count} />
-            {rows.length ? null : <p class="quiet">There are no users yet.</p>}
-            <ul class="list">
-              {rows.map(({ name, policies }) => (
-                <ListItem key={name} name={name} subtitle={describePolicies(policies)}>
-                  {mayWrite ? (
-                    <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
-                      {(close) => (
-                        <UserForm
-                          mount={mount}
-                          name={name}
-                          policies={policies}
-                          onClose={close}
-                          onSaved={users.reload}
-                        />
-                      )}
-                    </DialogButton>
-                  ) : null}
-                  {mayDelete ? (
-                    <ConfirmButton
-                      label="Delete"
-                      icon={Trash2}
-                      question={`Delete the user ${verbatim(name)}? This also logs them out.`}
-                      action={() => remove(userApiPath(mount, name)).then(users.reload)}
-                    />
-                  ) : null}
-                </ListItem>
-              ))}
-            </ul>
-          </>
-        )}
+        {({ names, ...permissions }) =>
+          names.length ? (
+            <SearchableList items={names} label="Search users" textOf={(name) => name}>
+              {(matches) => (
+                <ul class="list">
+                  {matches.map((name) => (
+                    <UserRow key={name} mount={mount} name={name} {...permissions} onDeleted={users.reload} />
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
+          ) : (
+            <p class="quiet">There are no users yet.</p>
+          )
+        }
       </QueryResult>
     </section>
   );
 }
 
-interface Props {
+interface RowProps {
   mount: string;
-  /** The user to edit. Omit it to create one. */
-  name?: string;
-  policies?: string[];
+  name: string;
+  mayWrite: boolean;
+  mayDelete: boolean;
+  onDeleted: () => void;
+}
+
+function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX.Element {
+  const path = userApiPath(mount, name);
+  const { value: policies, error, reload } = useQuery(() => fetchPolicies(path), [path]);
+  const subtitle = error ? errorText(error) : policies === undefined ? "Loading…" : describePolicies(policies);
+  return (
+    <ListItem name={name} subtitle={subtitle}>
+      {mayWrite && policies !== undefined ? (
+        <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
+          {(close) => <EditUserForm path={path} policies={policies} onClose={close} onSaved={reload} />}
+        </DialogButton>
+      ) : null}
+      {mayDelete ? (
+        <ConfirmButton
+          label="Delete"
+          icon={Trash2}
+          question={`Delete the user ${verbatim(name)}? This also logs them out.`}
+          action={() => remove(path).then(onDeleted)}
+        />
+      ) : null}
+    </ListItem>
+  );
+}
+
+interface FormProps {
   onClose: () => void;
   onSaved: () => void;
 }
 
-function UserForm({ mount, name: existingName = "", policies: savedPolicies, onClose, onSaved }: Props): JSX.Element {
-  const [name, setName] = useState(existingName);
+const PASSWORD_FIELD = { label: "New password", type: "password", autocomplete: "new-password" } as const;
+
+function NewUserForm({ mount, onClose, onSaved }: FormProps & { mount: string }): JSX.Element {
+  const [name, setName] = useState("");
   const [password, setPassword] = useState("");
-  // Undefined until edited, and only sent then, because the saved policies may be unknown or out of date.
-  const [policies, setPolicies] = useState<string>();
-  const save = async (): Promise<void> => {
-    if (!existingName && (await nullOnClientError(get(userApiPath(mount, name.trim()))))) {
-      throw new Error(`A user named ${verbatim(name.trim())} already exists.`);
-    }
-    await post(userApiPath(mount, name.trim()), {
-      ...(password ? { password } : {}),
-      token_policies:
-        policies === undefined || !(policies.trim() || savedPolicies)
-          ? undefined
-          : parseNameList(policies, savedPolicies ?? []),
+  const [policies, setPolicies] = useState<string[]>([]);
+  const add = async (): Promise<void> => {
+    const body = { password, token_policies: policies.length ? policies : undefined }; // A policy may deny this parameter.
+    await create(userApiPath(mount, name.trim()), body).catch((error) => {
+      throw hasStatus(error, 412) ? new Error(`A user named ${verbatim(name.trim())} already exists.`) : error;
     });
     onClose();
     onSaved();
   };
   return (
-    <Form action={save} submitLabel="Save" onCancel={onClose}>
-      {existingName ? null : (
-        <p>
-          This creates only a password login. To invite a person, with a name, email address and groups, go to{" "}
-          <a href="#/people">Users</a>.
-        </p>
-      )}
-      {existingName ? null : (
-        <Field
-          label="Username"
-          required
-          autofocus
-          value={name}
-          onValueChange={setName}
-          hint="Use letters, digits, dots and hyphens."
-        />
-      )}
-      <Field
-        label="New password"
-        type="password"
-        autocomplete="new-password"
-        required={!existingName}
-        hint={existingName ? "Leave empty to keep the current password." : undefined}
-        value={password}
-        onValueChange={setPassword}
-      />
+    <Form action={add} submitLabel="Save" onCancel={onClose}>
+      <p>
+        This creates only a password login. To invite a person, with a name, email address and groups, go to{" "}
+        <a href="#/people">Users</a>.
+      </p>
+      <Field label="Username" {...USERNAME_FIELD} autofocus value={name} onValueChange={setName} />
+      <Field {...PASSWORD_FIELD} required value={password} onValueChange={setPassword} />
+      <PolicyField value={policies} onValueChange={setPolicies} />
+    </Form>
+  );
+}
+
+const toFields = (policies: string[] | null): { password: string; token_policies: string[] } => ({
+  password: "",
+  token_policies: policies ?? [],
+});
+
+function EditUserForm({
+  path,
+  policies,
+  onClose,
+  onSaved,
+}: FormProps & { path: string; policies: string[] | null }): JSX.Element {
+  const draft = useDraft(toFields(policies), {
+    read: async () => toFields(await fetchPolicies(path)),
+    write: (changes) => post(path, changes),
+    sets: ["token_policies"],
+  });
+  return (
+    <Form action={() => draft.save().then(onClose).then(onSaved)} submitLabel="Save" onCancel={onClose}>
+      <Field {...PASSWORD_FIELD} hint="Leave empty to keep the current password." {...draft.bind("password")} />
       <PolicyField
-        value={policies ?? savedPolicies?.join(", ") ?? ""}
-        onValueChange={setPolicies}
-        {...(existingName && !savedPolicies
-          ? { hint: "Leave empty to keep the current policies. What you enter replaces all of them." }
-          : {})}
+        {...draft.bind("token_policies")}
+        hint={policies ? undefined : "Leave empty to keep the current policies. What you enter replaces all of them."}
       />
     </Form>
   );

@@ -34,7 +34,7 @@ export const CREATE_USER_PATH = "identity/user";
 /** Return the API path of an operation on an entity, such as `offboard`. */
 export const entityOperationPath = (id: string, operation: string): string => `identity/entity/id/${id}/${operation}`;
 
-/** Create a user, enabling userpass first if necessary. Fails if the name is taken. */
+/** Create a user, and enable userpass if necessary. The route never replaces a user, and says what has the name. */
 export async function createUser({ groups, fullName, email, ...user }: NewUser): Promise<User> {
   if (!(await listMounts("auth", "userpass")).length) {
     await post(sysMountPath("auth", "userpass"), {

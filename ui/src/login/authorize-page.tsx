@@ -32,7 +32,7 @@ interface Props {
  * to this page, so it keeps the current session until the user logs out or logs in again.
  */
 export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Element {
-  const name = useQuery(() => fetchApplicationName(request), []).value ?? "";
+  const name = useQuery(() => fetchApplicationName(request), [request]).value ?? "";
   const [step, setStep] = useState<NextStep | null>(null);
   const [error, setError] = useState<Error | null>(null);
   const proceed = (next: Promise<NextStep>): void => {
@@ -44,6 +44,7 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
     proceed(authorize(request));
     // After a login with a temporary password, the app replaces this page until the password has been changed.
     return session.subscribe(() => void ((session.token && session.mustChangePassword) || proceed(authorize(request))));
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- Each run issues a code, and only a page load changes the request.
   }, []);
   if (step?.kind === "log in")
     return (

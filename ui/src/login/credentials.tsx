@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { apiRequest, encodePath, hasStatus } from "../api";
 import { Field } from "../components/field";
+import { USERNAME_FIELD } from "../identity/userpass";
 import { session } from "../session";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { type AuthMethod, OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES, rememberMethod } from "./methods";
@@ -14,13 +15,18 @@ export type RemainingStep = [pendingMfa: PendingMfaLogin | null, externalLogin?:
  * Add advice to a 400 or 403 login error. Methods other than userpass relay another system's message, which is quoted.
  */
 function withLoginAdvice(error: Error, type: string): Error {
-  const advice = hasStatus(error, 400)
-    ? "If you have forgotten your password, ask an administrator to reset it."
-    : "After several failed attempts, an account is locked temporarily, usually for 15 minutes.";
+  // Like Vault, the server does not say which of the two applies.
+  if (hasStatus(error, 403) && error.message === "permission denied") {
+    return new Error(
+      "Your account is disabled, or locked after several failed attempts. Only an administrator can enable a disabled " +
+        "account. A locked one usually works again after 15 minutes.",
+    );
+  }
+  const advice = hasStatus(error, 400) ? " If you have forgotten your password, ask an administrator to reset it." : "";
   const capitalized = error.message.replace(/^./, (first) => first.toUpperCase());
   const message =
     type === "userpass" ? capitalized : `Check your username and password. The server returned: ${error.message}`;
-  return hasStatus(error, 400, 403) ? new Error(`${message}. ${advice}`) : error;
+  return hasStatus(error, 400, 403) ? new Error(`${message}.${advice}`) : error;
 }
 
 /** Log in with the values of `CredentialFields`, and the fields `mount` and `role` if the form has them. */
@@ -41,6 +47,8 @@ export async function logIn(method: AuthMethod, namespace: string, form: FormDat
     return [null];
   }
   const name = field("username").trim();
+  if (type === "userpass" && !new RegExp(`^${USERNAME_FIELD.pattern}$`).test(name))
+    throw new Error("Enter your username. It has no spaces, and is not your email address.");
   const user = type === "userpass" ? name.toLowerCase() : name; // userpass names are lowercase
   const loginPath = `auth/${encodePath(path)}/login/${encodeURIComponent(user)}`;
   const response = await apiRequest("POST", loginPath, { password: field("password") }, { namespace, token: "" }).catch(

@@ -29,6 +29,7 @@ export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Ele
     };
     timer = window.setTimeout(() => void pollOnce(), intervalSeconds * 1000);
     return () => clearTimeout(timer);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- Only a new login may restart the polling, which consumes its result.
   }, [login]);
   return (
     <>

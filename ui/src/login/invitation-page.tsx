@@ -1,9 +1,10 @@
 import type { ComponentChildren, JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useRef, useState } from "preact/hooks";
 import { fetchCurrentUser } from "../account/current-user";
-import { apiRequest, encodePath, nullOnClientError, post } from "../api";
+import { apiRequest, encodePath, hasStatus, nullIfDenied, post } from "../api";
 import { Brand } from "../components/brand";
 import { Button } from "../components/button";
+import { ErrorMessage } from "../components/error-message";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { NewPasswordField } from "../components/new-password-field";
@@ -12,33 +13,63 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
 import { logInWithPasskey } from "../passkeys/api";
-import { fetchPasskeyStatus, unavailableReason } from "../passkeys/availability";
+import { fetchPasskeyOffer, unavailableReason } from "../passkeys/availability";
 import { InvitationPasskey } from "../passkeys/invitation-passkey";
 import { navigate } from "../router";
 import { session } from "../session";
 import { fetchLinkState, parseOneTimeLink, unwrapLink } from "../share/one-time-link";
 import { verbatim } from "../translation";
-import { acceptInvitation, lookUpInvitation, parseInvitation } from "./invitation";
+import { acceptInvitation, type InvitedAccount, lookUpInvitation, parseInvitation } from "./invitation";
 import { logOut } from "./log-out";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { rememberMethod } from "./methods";
 import { MfaForm } from "./mfa-form";
 
+const loginUrl = (namespace: string): string =>
+  namespace ? `?${new URLSearchParams({ namespace: namespace.replace(/\/$/, "") })}#/` : "#/";
+
 /** Lets an invited user choose a password or create a passkey, and logs them in. `path` is `TOKEN/NAMESPACE`. */
 export function InvitationPage({ path }: { path: string }): JSX.Element {
   const invitation = parseInvitation(path);
   const query = useQuery(
-    () => Promise.all([lookUpInvitation(invitation), fetchPasskeyStatus(invitation.namespace)]),
-    [],
+    () => Promise.all([lookUpInvitation(invitation), fetchPasskeyOffer(invitation.namespace)]),
+    [invitation],
   );
   const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
   const finish = async (): Promise<void> => navigate("start");
   const [hasPasskey, setHasPasskey] = useState(false);
   const continueLogin = async (mfa: PendingMfaLogin | null): Promise<void> => (mfa ? setPendingMfa(mfa) : finish());
+  const [failedLogin, setFailedLogin] = useState<{ username: string; error: Error } | null>(null);
+  const wasResponseLost = useRef(false);
+  const accept = async ({ mount, username, namespace }: InvitedAccount, password: string): Promise<void> => {
+    const logIn = (): Promise<void> =>
+      logInWithUserpass({ mount, name: username }, password, namespace).then(continueLogin);
+    try {
+      await acceptInvitation(invitation, password);
+    } catch (error) {
+      wasResponseLost.current ||= hasStatus(error, 0);
+      if (!wasResponseLost.current || !hasStatus(error, 400)) throw error;
+      // The earlier attempt may have consumed the invitation, and set this password.
+      return logIn().catch(() => Promise.reject(error));
+    }
+    await logIn().catch((error: Error) => setFailedLogin({ username, error }));
+  };
   return (
     <RequireLoggedOut>
       {pendingMfa ? (
         <MfaStep pendingMfa={pendingMfa} onDone={finish} />
+      ) : failedLogin ? (
+        <>
+          <PageTitle text="Your password is saved" />
+          <p>
+            You could not be logged in yet. You no longer need the invitation: log in as{" "}
+            <strong>{verbatim(failedLogin.username)}</strong> with the password that you have just chosen.
+          </p>
+          <ErrorMessage error={failedLogin.error} />
+          <a class="button main" href={loginUrl(invitation.namespace)}>
+            Go to the login page
+          </a>
+        </>
       ) : hasPasskey ? (
         <>
           <PageTitle text="Your passkey is ready" />
@@ -55,15 +86,7 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
                 name={invited.username}
                 namespace={invited.namespace}
                 secondary={!unavailableReason(passkeys)}
-                onSubmit={async (password) => {
-                  await acceptInvitation(invitation, password);
-                  const mfa = await logInWithUserpass(
-                    { mount: invited.mount, name: invited.username },
-                    password,
-                    invited.namespace,
-                  );
-                  await continueLogin(mfa);
-                }}
+                onSubmit={(password) => accept(invited, password)}
               >
                 <InvitationPasskey invitation={invitation} status={passkeys} onCreated={() => setHasPasskey(true)} />
               </ChoosePassword>
@@ -83,7 +106,7 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
  */
 export function LegacyInvitationPage({ path }: { path: string }): JSX.Element {
   const link = parseOneTimeLink(path.split("/").slice(1).join("/"));
-  const state = useQuery(() => fetchLinkState(link), []);
+  const state = useQuery(() => fetchLinkState(link), [link]);
   const [password, setPassword] = useState("");
   const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
   const [login, setLogin] = useState<UserpassAccount | null>(null);
@@ -143,14 +166,13 @@ async function logInWithUserpass(
   namespacePath: string,
 ): Promise<PendingMfaLogin | null> {
   const [path, namespace] = [encodePath(`auth/${mount}login/${name}`), namespacePath.replace(/\/$/, "")];
-  const response = await apiRequest("POST", path, { password }, { namespace, token: "" });
   rememberMethod({ type: "userpass", path: mount.replace(/\/$/, "") });
-  return handleLoginResponse(response, namespace);
+  return handleLoginResponse(await apiRequest("POST", path, { password }, { namespace, token: "" }), namespace);
 }
 
 /** Renders `children` only without a session, so that a link can never replace someone's session. */
 function RequireLoggedOut({ children }: { children: ComponentChildren }): JSX.Element {
-  const visitor = useQuery(async () => (session.token ? nullOnClientError(fetchCurrentUser()) : null), []);
+  const visitor = useQuery(async () => (session.token ? nullIfDenied(fetchCurrentUser()) : null), []);
   return (
     <main class="narrow" id="content" tabIndex={-1}>
       <Brand />

@@ -5,7 +5,7 @@ import { ErrorMessage } from "../components/error-message";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { fetchPasskeyStatus } from "../passkeys/availability";
+import { fetchPasskeyOffer } from "../passkeys/availability";
 import { session } from "../session";
 import { verbatim } from "../translation";
 import { takeAutoRedirectMethod } from "./auto-redirect";
@@ -31,7 +31,7 @@ const initialNamespace = (): string => new URLSearchParams(location.search).get(
 /** Renders the current step of a login: credentials, waiting for an OIDC provider, or MFA. */
 export function LoginPage({ application, ...props }: Props): JSX.Element {
   const [namespace, setNamespace] = useState(() => application?.namespace ?? initialNamespace());
-  const query = useQuery(() => Promise.all([listAuthMethods(namespace), fetchPasskeyStatus(namespace)]), [namespace]);
+  const query = useQuery(() => Promise.all([listAuthMethods(namespace), fetchPasskeyOffer(namespace)]), [namespace]);
   const [pendingMfa, setPendingMfa] = useState(props.pendingMfa);
   const [externalLogin, setExternalLogin] = useState<ExternalLogin | null>(null);
   const setStep = (mfa: PendingMfaLogin | null, external: ExternalLogin | null = null): void => {
@@ -42,7 +42,7 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
   useEffect(() => {
     const method = query.value && takeAutoRedirectMethod(query.value[0], namespace, props.reason);
     if (method) startOidcLogin(method.path, "", namespace, { replace: true }).then(setExternalLogin, setRedirectError);
-  }, [query.value]);
+  }, [query.value, namespace, props.reason]);
   return (
     <main class="narrow" tabIndex={-1}>
       <Brand />
@@ -58,7 +58,8 @@ export function LoginPage({ application, ...props }: Props): JSX.Element {
       ) : externalLogin ? (
         <ExternalLoginPrompt login={externalLogin} onDone={setStep} onCancel={() => setStep(null)} />
       ) : (
-        <QueryResult query={query}>
+        // The form in which the user enters another namespace must stay while the methods of that namespace load.
+        <QueryResult query={{ ...query, value: query.value ?? query.previous }}>
           {([methods, passkeys]) => (
             <LoginOptions
               methods={methods}

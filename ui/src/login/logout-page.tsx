@@ -27,9 +27,9 @@ export function LogoutPage({ request: { path, parameters, namespace } }: { reque
   const [question, setQuestion] = useState<LogoutCheck | null>(null);
   const [isDone, setIsDone] = useState(false);
   const [error, setError] = useState<Error | null>(null);
-  const finish = async ({ redirect_allowed }: LogoutCheck): Promise<void> => {
-    if (session.token) await logOut();
-    const url = redirect_allowed ? parseRedirectUrl(parameters.post_logout_redirect_uri) : null;
+  const finish = async (check: LogoutCheck): Promise<void> => {
+    if (session.token && !(await logOut())) return setQuestion(check);
+    const url = check.redirect_allowed ? parseRedirectUrl(parameters.post_logout_redirect_uri) : null;
     if (!url) return setIsDone(true);
     location.replace(withQuery(url, new URLSearchParams(parameters.state ? { state: parameters.state } : {})));
   };
@@ -41,6 +41,7 @@ export function LogoutPage({ request: { path, parameters, namespace } }: { reque
         return hasSession && !data.current_session ? setQuestion(data) : finish(data);
       })
       .catch(setError);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- This can log the user out, and only a page load changes the request.
   }, []);
   return (
     <main class="narrow">

@@ -5,8 +5,8 @@ import { apiRequest, type ApiResponse, type Data, hasStatus } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
-import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
+import { useSingleRequest } from "../components/use-single-request";
 import { type TotpKey, TotpKeyDisplay } from "../identity/totp-key";
 import { PasskeySecondFactor } from "../passkeys/second-factor";
 import { handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./login-response";
@@ -14,11 +14,18 @@ import { handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./log
 const factorLabel = (factor: MfaFactor): string => factor.name || factor.type;
 
 /** Replace a 400 or 403 from MFA validation with an error that tells the user what to do. */
-function toMfaError(error: Error, usesPasscode: boolean): Error {
+function toMfaError(error: Error, codes: string[]): Error {
   if (hasStatus(error, 400)) return new Error("This login attempt has timed out. Cancel it and start again.");
   if (!hasStatus(error, 403)) return error;
+  // An authenticator app shows only digits.
+  if (codes.some((code) => /[a-z]/i.test(code))) {
+    return new Error(
+      "This recovery code was not accepted. Each code works only once, so check it or try another one. If you have none " +
+        "left, ask an administrator to remove your authenticator.",
+    );
+  }
   return new Error(
-    usesPasscode
+    codes.length
       ? "This code was not accepted. Wait 30 seconds for the next code, and check that your phone's clock is correct. If you have " +
           "lost your phone, use a recovery code or ask an administrator to remove your authenticator."
       : "The login was not confirmed. Try again.",
@@ -58,7 +65,13 @@ export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
   return (
     <PasskeySecondFactor pendingMfa={pendingMfa} onCancel={onCancel} validate={validate}>
       {(remaining, payload) => (
-        <FactorsForm pendingMfa={remaining} passkeyPayload={payload} onCancel={onCancel} finish={finish} />
+        <FactorsForm
+          key={remaining.requestId}
+          pendingMfa={remaining}
+          passkeyPayload={payload}
+          onCancel={onCancel}
+          finish={finish}
+        />
       )}
     </PasskeySecondFactor>
   );
@@ -71,7 +84,7 @@ interface FactorsProps extends Omit<Props, "onDone"> {
 
 /** Asks for codes and push confirmations, including first-time TOTP enrollment and recovery codes. */
 function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsProps): JSX.Element {
-  const enrollment = useQuery(() => enroll(pendingMfa), [pendingMfa.requestId]);
+  const enrollment = useSingleRequest(() => enroll(pendingMfa));
   /** A completed login, whose session begins when the user has saved the new recovery codes. */
   const [completed, setCompleted] = useState<ApiResponse | null>(null);
   const [recovering, setRecovering] = useState(
@@ -91,7 +104,7 @@ function FactorsForm({ pendingMfa, passkeyPayload, onCancel, finish }: FactorsPr
       (error) => {
         throw toMfaError(
           error as Error,
-          factors.some((factor) => factor?.uses_passcode),
+          factors.flatMap((factor) => (factor?.uses_passcode ? [codes[factor.id] ?? ""] : [])),
         );
       },
     );

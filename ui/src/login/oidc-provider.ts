@@ -1,7 +1,7 @@
 // The authorization endpoint for applications that use this server as their OIDC provider. It redirects the browser
 // back to the application with an authorization code. The server decides which interactions are required.
 
-import { ApiError, apiRequest, hasStatus, nullOnClientError } from "../api";
+import { ApiError, apiRequest, hasStatus, nullIfDenied, nullOnStatus } from "../api";
 import { BASE_PATH, currentPagePath } from "../base-url";
 import { session } from "../session";
 import { revokeLogin } from "./log-out";
@@ -118,7 +118,7 @@ export async function decline(request: ProviderRequest, error: string): Promise<
 export async function requireLogin(request: ProviderRequest, reason = ""): Promise<NextStep> {
   if (isSilent(request)) return decline(request, "login_required");
   // Errors are reported after the login. Redirecting earlier would help phishing (RFC 9700 section 4.11.2).
-  const challenge = (await nullOnClientError(check(request)))?.login_challenge;
+  const challenge = (await nullOnStatus(check(request), 400, 403, 404, 405))?.login_challenge;
   if (challenge) localStorage.setItem(LOGIN_CHALLENGE_KEY, challenge);
   return { kind: "log in", reason };
 }
@@ -131,10 +131,11 @@ export async function authorize(request: ProviderRequest, confirmed = false): Pr
   if (!session.token || session.mustChangePassword) return requireLogin(request);
   if (session.namespace !== namespace) return requireLogout("This application belongs to another namespace.");
   if (initialSession.token && initialSession.token !== session.token && !session.hasPastedToken) {
-    await revokeLogin(initialSession); // no later logout could reach it
+    // No later logout could reach it. If this fails, the account page still lists the session.
+    await revokeLogin(initialSession).catch(() => {});
   }
   const lookUpToken = () =>
-    nullOnClientError(apiRequest<{ entity_id: string; display_name: string }>("GET", "auth/token/lookup-self"));
+    nullIfDenied(apiRequest<{ entity_id: string; display_name: string }>("GET", "auth/token/lookup-self"));
   // These two values come last, so that the application's URL cannot supply them.
   const body = { ...request.body, confirmed, login_challenge: localStorage.getItem(LOGIN_CHALLENGE_KEY) ?? "" };
   let response: AuthorizationResponse;

@@ -1,7 +1,7 @@
 // Gives logins an idle timeout by renewing the token with a short TTL while the user is active. This keeps abandoned
 // sessions out of the session list, although the server's default TTL is 32 days.
 
-import { get, post } from "../api";
+import { ALL_WARNINGS, get, save } from "../api";
 import { session } from "../session";
 
 const IDLE_TIMEOUT_SECONDS = 12 * 3600;
@@ -19,7 +19,8 @@ async function renewToken(): Promise<void> {
     IDLE_TIMEOUT_SECONDS,
     Number(localStorage.getItem(LEASE_EXPIRY_KEY) ?? 0) - nowSeconds(),
   );
-  await post("auth/token/renew-self", { increment: Math.ceil(Math.min(neededSeconds, token.creation_ttl)) });
+  const increment = Math.ceil(Math.min(neededSeconds, token.creation_ttl));
+  await save("auth/token/renew-self", { increment }, ALL_WARNINGS); // The user has not asked for this request.
 }
 
 /**

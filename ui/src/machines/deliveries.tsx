@@ -3,6 +3,7 @@
 import { RefreshCw } from "lucide-preact";
 import type { JSX } from "preact";
 import { useCallback } from "preact/hooks";
+import { nullIfDenied } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
@@ -81,10 +82,14 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
  * project is current.
  */
 export function SecretDeliveries({ path, version }: { path: string; version: number }): JSX.Element | null {
-  const query = useQuery(async () => {
-    const may = await fetchCapabilities(MACHINES_PATH);
-    return may(MACHINES_PATH, "read") ? (await listMachines({ secret: path })).machines : [];
-  }, [path, version]);
+  const query = useQuery(
+    async () => {
+      const may = await fetchCapabilities(MACHINES_PATH);
+      return may(MACHINES_PATH, "read") ? ((await nullIfDenied(listMachines({ secret: path })))?.machines ?? []) : [];
+    },
+    [path],
+    version,
+  );
   const rows = (query.value ?? []).flatMap((machine) =>
     machine.hosts.flatMap((host) =>
       host.projects.flatMap(({ name, status, failure, secrets: { [path]: delivery } }) =>
@@ -93,9 +98,10 @@ export function SecretDeliveries({ path, version }: { path: string; version: num
     ),
   );
   const isSettled = !query.error && rows.every(({ failure, delivery }) => !failure && delivery.status === "current");
-  const poll = useCallback(() => isSettled || query.reload(), [isSettled]);
+  const { reload } = query;
+  const poll = useCallback(() => isSettled || reload(), [isSettled, reload]);
   usePolling(poll, POLL_INTERVAL_SECONDS);
-  return rows.length ? (
+  return rows.length || query.error ? (
     <section class="card used-by">
       <h2>Used by</h2>
       <div>

@@ -15,7 +15,7 @@ import { QueryResult } from "../components/query-result";
 import { RelativeTime } from "../components/relative-time";
 import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
-import { ReportSections, reportSections } from "../identity/offboard";
+import { Report, reportSections } from "../identity/offboard";
 import { UntrackedNotice } from "../identity/untracked-notice";
 import { routeHref } from "../router";
 import { verbatim } from "../translation";
@@ -41,7 +41,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
   const tunePath = `${machinePath(name)}/tune`;
   const query = useQuery(
     () => Promise.all([fetchMachine({ mount, name }), fetchCapabilities(codePath, removePath, tunePath)]),
-    [],
+    [mount, name, codePath, removePath, tunePath],
   );
   return (
     <>
@@ -53,7 +53,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
               {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
               {may(codePath, "update") && !machine.service_account ? (
                 <DialogButton label="New join code" icon={KeyRound}>
-                  {(close) => <NewCodeForm machine={machine} onClose={close} />}
+                  {(close) => <NewCodeForm machine={machine} onCreated={query.reload} onClose={close} />}
                 </DialogButton>
               ) : null}
             </PageTitle>
@@ -118,22 +118,33 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
   );
 }
 
-function NewCodeForm({ machine, onClose }: { machine: Machine; onClose: () => void }): JSX.Element {
+function NewCodeForm({
+  machine,
+  onCreated,
+  onClose,
+}: {
+  machine: Machine;
+  onCreated: () => void;
+  onClose: () => void;
+}): JSX.Element {
   const [revoke, setRevoke] = useState(false);
   const [code, setCode] = useState<NewCodeResponse | null>(null);
+  const create = async (): Promise<void> => {
+    setCode(await createJoinCode(machine, revoke));
+    onCreated();
+  };
+  const sections = code ? reportSections(code.data, code.warnings, "it") : [];
   return code ? (
     <>
       <JoinCommands code={code.data} />
-      <ReportSections sections={reportSections(code.data, code.warnings, "it")} />
-      <Button label="Done" kind="main" onClick={onClose} />
+      {sections.length ? (
+        <Report sections={sections} onDone={onClose} />
+      ) : (
+        <Button label="Done" kind="main" onClick={onClose} />
+      )}
     </>
   ) : (
-    <Form
-      submitLabel="Create code"
-      danger={revoke}
-      action={async () => setCode(await createJoinCode(machine, revoke))}
-      onCancel={onClose}
-    >
+    <Form submitLabel="Create code" danger={revoke} action={create} onCancel={onClose}>
       <p>A host that has already joined keeps its access, unless you revoke it.</p>
       <Checkbox label="Revoke its earlier credentials and join codes" checked={revoke} onChange={setRevoke} />
       {revoke ? <UntrackedNotice /> : null}

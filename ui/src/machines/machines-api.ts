@@ -1,6 +1,16 @@
 // The server's routes for machines, which the CLI uses too. Every AppRole is a machine.
 
-import { apiRequest, type ApiResponse, encodePath, get, hasStatus, nullOnClientError, post } from "../api";
+import {
+  ALL_WARNINGS,
+  apiRequest,
+  type ApiResponse,
+  encodePath,
+  get,
+  hasStatus,
+  nullOnStatus,
+  post,
+  save,
+} from "../api";
 import type { GrantsByPath } from "../identity/grants-api";
 import { type Entity, isAppRoleEntity } from "../identity/model";
 import type { OffboardReport } from "../identity/offboard";
@@ -89,7 +99,7 @@ export async function listMachines(
 /** Return the visible machines by entity ID, for those of `entities` that log in only with an AppRole. */
 export async function machinesOf(entities: Entity[]): Promise<Map<string, Machine>> {
   const ids = new Set(entities.filter(isAppRoleEntity).map(({ id }) => id));
-  const machines = ids.size ? ((await nullOnClientError(listMachines()))?.machines ?? []) : [];
+  const machines = ids.size ? ((await nullOnStatus(listMachines(), 403, 404))?.machines ?? []) : [];
   return new Map(machines.filter(({ entity_id: id }) => ids.has(id)).map((machine) => [machine.entity_id, machine]));
 }
 
@@ -101,7 +111,7 @@ export const fetchMachine = async ({ mount, name }: MachineName): Promise<Machin
 export const setNotifications = ({ mount, name }: MachineName, notify: boolean): Promise<unknown> =>
   post(`${machinePath(name)}/tune`, { mount, notify });
 
-/** Create a machine in one transaction. The AppRole auth method is enabled if necessary. */
+/** Create a machine in one transaction, unless the name is taken. The AppRole auth method is enabled if necessary. */
 export async function addMachine(
   name: string,
   access: { grants: GrantsByPath } | { policies: string[] },
@@ -117,14 +127,16 @@ export async function addMachine(
 export const addServiceAccount = (name: string, account: string, grants: GrantsByPath): Promise<MachineName> =>
   post<MachineName>(MACHINES_PATH, { name, mount: "kubernetes", service_account: account, grants });
 
+/** The caller shows the warnings. */
 export const fetchManifests = (
   { mount, name }: MachineName,
   address: string,
   ca: string,
 ): Promise<ApiResponse<{ manifests: string }>> =>
-  apiRequest("POST", `${machinePath(name)}/manifests`, { mount, address, ca_cert: ca, unique_names: true });
+  save(`${machinePath(name)}/manifests`, { mount, address, ca_cert: ca, unique_names: true }, ALL_WARNINGS);
 
 export type NewCodeResponse = ApiResponse<JoinCode & Partial<OffboardReport>>;
 
+/** The caller shows the warnings. */
 export const createJoinCode = async ({ mount, name }: MachineName, revoke: boolean): Promise<NewCodeResponse> =>
-  apiRequest("POST", `${machinePath(name)}/join-code`, { mount, revoke, address: await fetchPublicOrigin() });
+  save(`${machinePath(name)}/join-code`, { mount, revoke, address: await fetchPublicOrigin() }, ALL_WARNINGS);

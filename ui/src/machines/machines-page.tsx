@@ -7,6 +7,7 @@ import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { RelativeTime } from "../components/relative-time";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { WarningList } from "../components/warning-list";
 import { GUIDES_ROUTE } from "../guides/guide";
@@ -14,7 +15,6 @@ import { routeHref } from "../router";
 import { verbatim } from "../translation";
 import { LastSeen, StatusBadge } from "./deliveries";
 import { listMachines, type Machine, machineHref, MACHINES_PATH } from "./machines-api";
-import "./machines.css";
 
 function describeAccess({ grants, policies, groups, incomplete }: Machine): string {
   const items = [
@@ -45,32 +45,41 @@ export function MachinesPage(): JSX.Element {
           <>
             <WarningList warnings={warnings} />
             {machines.length ? (
-              <ul class="list machines" aria-label="Machines">
-                {machines.map((machine) => (
-                  <ListItem
-                    key={machine.mount + machine.name}
-                    icon={Server}
-                    name={machine.mount === "approle/" ? machine.name : `${machine.name} (${machine.mount})`}
-                    href={machineHref(machine)}
-                    subtitle={
-                      <>
-                        {describeAccess(machine)}
-                        <br />
-                        Last login: {machine.last_login ? <RelativeTime time={machine.last_login} /> : "none recorded"}
-                        {machine.hosts.map((host) => (
-                          <span key={host.name}>
+              <SearchableList
+                items={machines}
+                label="Search machines"
+                textOf={(machine) => `${machine.name} ${describeAccess(machine)}`}
+              >
+                {(matches) => (
+                  <ul class="list wrapped" aria-label="Machines">
+                    {matches.map((machine) => (
+                      <ListItem
+                        key={machine.mount + machine.name}
+                        icon={Server}
+                        name={machine.mount === "approle/" ? machine.name : `${machine.name} (${machine.mount})`}
+                        href={machineHref(machine)}
+                        subtitle={
+                          <>
+                            {describeAccess(machine)}
                             <br />
-                            {verbatim(host.name)} last seen: <LastSeen host={host} />
-                          </span>
-                        ))}
-                      </>
-                    }
-                  >
-                    {machine.status ? <StatusBadge status={machine.status} /> : null}
-                    {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
-                  </ListItem>
-                ))}
-              </ul>
+                            Last login:{" "}
+                            {machine.last_login ? <RelativeTime time={machine.last_login} /> : "none recorded"}
+                            {machine.hosts.map((host) => (
+                              <span key={host.name}>
+                                <br />
+                                {verbatim(host.name)} last seen: <LastSeen host={host} />
+                              </span>
+                            ))}
+                          </>
+                        }
+                      >
+                        {machine.status ? <StatusBadge status={machine.status} /> : null}
+                        {machine.disabled ? <Badge kind="bad">disabled</Badge> : null}
+                      </ListItem>
+                    ))}
+                  </ul>
+                )}
+              </SearchableList>
             ) : (
               <EmptyState
                 icon={Server}

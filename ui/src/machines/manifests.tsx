@@ -3,6 +3,7 @@ import { useState } from "preact/hooks";
 import type { ApiResponse } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { isSameValue } from "../components/same-value";
 import { Snippet } from "../components/snippet";
 import { WarningList } from "../components/warning-list";
 import { usePublicOrigin } from "../origin";
@@ -13,13 +14,13 @@ export function ManifestsForm({ machine }: { machine: MachineName }): JSX.Elemen
   const origin = usePublicOrigin();
   const [address, setAddress] = useState<string | null>(null);
   const [ca, setCa] = useState("");
-  const [response, setResponse] = useState<ApiResponse<{ manifests: string }> | null>(null);
+  const [result, setResult] = useState<{ inputs: unknown[]; response: ApiResponse<{ manifests: string }> }>();
+  const inputs = [machine, address ?? origin, ca] as const;
+  const show = async (): Promise<void> => setResult({ inputs: [...inputs], response: await fetchManifests(...inputs) });
+  const response = isSameValue(result?.inputs, inputs) ? result?.response : null;
   return (
     <>
-      <Form
-        submitLabel="Show manifests"
-        action={() => fetchManifests(machine, address ?? origin, ca).then(setResponse)}
-      >
+      <Form submitLabel="Show manifests" action={show}>
         <Field
           label="Server address"
           required

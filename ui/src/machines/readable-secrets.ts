@@ -1,4 +1,4 @@
-import { nullOnClientError } from "../api";
+import { nullOnStatus } from "../api";
 import type { GrantsByPath } from "../identity/grants-api";
 import { searchSecrets } from "../secrets/search-api";
 
@@ -15,7 +15,7 @@ function isReadable(grants: GrantsByPath, secret: string): boolean {
 export async function listReadableSecrets(grants: GrantsByPath): Promise<string[]> {
   const secretsIn = async (path: string): Promise<string[]> =>
     path.endsWith("/")
-      ? ((await nullOnClientError(searchSecrets({ folder: path }))) ?? []).map((hit) => hit.path)
+      ? ((await nullOnStatus(searchSecrets({ folder: path }), 400, 403)) ?? []).map((hit) => hit.path)
       : [path];
   const secrets = (await Promise.all(Object.keys(grants).map(secretsIn))).flat();
   return [...new Set(secrets)].filter((secret) => isReadable(grants, secret)).sort();

@@ -1,6 +1,5 @@
 import type { JSX } from "preact";
-import { apiRequest } from "../api";
-import { type OffboardReport, RemovalButton } from "../identity/offboard";
+import { RemovalButton } from "../identity/offboard";
 import { verbatim } from "../translation";
 import { type MachineName, machinePath, MACHINES_ROUTE } from "./machines-api";
 
@@ -11,7 +10,8 @@ export function RemoveMachineButton({ machine: { mount, name } }: { machine: Mac
       result={`${verbatim(name)} removed.`}
       pronoun="it"
       nextRoute={MACHINES_ROUTE}
-      request={() => apiRequest<OffboardReport>("POST", `${machinePath(name)}/remove`, { mount })}
+      path={`${machinePath(name)}/remove`}
+      body={{ mount }}
     >
       <p>
         Remove {verbatim(name)}? This deletes its AppRole or Kubernetes role, and revokes its tokens and dynamic

@@ -1,6 +1,6 @@
 // The server's routes for passkeys. The server enforces all rules; the UI only shows them.
 
-import { apiRequest, type Data, get, hasStatus, post } from "../api";
+import { apiRequest, type Data, get, hasStatus, nullOnStatus, post } from "../api";
 import { handleLoginResponse, type PendingMfaLogin } from "../login/login-response";
 import { type RequestOptions, signWithPasskey } from "./webauthn";
 
@@ -30,9 +30,9 @@ export interface OwnPasskeys {
   unavailable_reason: string;
 }
 
-/** Fetch the user's passkeys. Null on any error, such as a token without an entity in this namespace. */
+/** Fetch the user's passkeys. Null if that is denied, or the token has no entity in this namespace. */
 export const fetchOwnPasskeys = (): Promise<OwnPasskeys | null> =>
-  get<OwnPasskeys>(OWN_PASSKEYS_PATH).catch(() => null);
+  nullOnStatus(get<OwnPasskeys>(OWN_PASSKEYS_PATH), 400, 403);
 
 /** Ask the user to confirm a change with a passkey. Returns the request parameter that proves it. */
 export const confirmWithPasskey = async (): Promise<Data> => ({

@@ -1,6 +1,6 @@
 // Determines whether passkeys work in this browser at this address, and explains why not.
 
-import { apiRequest } from "../api";
+import { apiRequest, nullOnStatus } from "../api";
 
 export interface PasskeyStatus {
   enabled: boolean;
@@ -21,12 +21,17 @@ const currentPage = (): PageContext => ({
   hasWebAuthn: "PublicKeyCredential" in window,
 });
 
+const PASSKEYS_OFF: PasskeyStatus = { enabled: false, origins: [] };
+
 /** Fetch the status of a namespace, by default the session's. A server without the route has no passkeys. */
-export const fetchPasskeyStatus = (namespace?: string): Promise<PasskeyStatus> =>
-  apiRequest<PasskeyStatus>("GET", "identity/passkey/status", undefined, { token: "", namespace }).then(
-    ({ data }) => data,
-    () => ({ enabled: false, origins: [] }),
-  );
+export async function fetchPasskeyStatus(namespace?: string): Promise<PasskeyStatus> {
+  const request = apiRequest<PasskeyStatus>("GET", "identity/passkey/status", undefined, { token: "", namespace });
+  return (await nullOnStatus(request, 403, 404))?.data ?? PASSKEYS_OFF;
+}
+
+/** Like `fetchPasskeyStatus`, for a page that only omits its offer of a passkey, so that a password still works. */
+export const fetchPasskeyOffer = (namespace: string): Promise<PasskeyStatus> =>
+  fetchPasskeyStatus(namespace).catch(() => PASSKEYS_OFF);
 
 export const hasIpAddress = (url: string): boolean => /^(\[.*\]|[\d.]+)$/.test(new URL(url).hostname);
 

@@ -13,7 +13,7 @@ export function ExistingPasskeys({ passkeys }: { passkeys: PasskeySummary[] }): 
   return (
     <>
       <p>These passkeys count as a second factor. Anyone who knew the password could have added one.</p>
-      <ul class="list">
+      <ul class="list wrapped">
         {passkeys.map((passkey) => (
           <ListItem key={passkey.id} icon={Fingerprint} name={passkey.name} subtitle={describeUse(passkey)} />
         ))}

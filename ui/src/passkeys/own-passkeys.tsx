@@ -28,7 +28,7 @@ interface Props {
 /** Lists the user's passkeys, with buttons to add and remove them, or explains why passkeys are unavailable. */
 export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element | null {
   const [own, status, isAdministrator] =
-    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus(), mayConfigurePasskeys()]), [reloadCount])
+    useQuery(() => Promise.all([fetchOwnPasskeys(), fetchPasskeyStatus(), mayConfigurePasskeys()]), [], reloadCount)
       .value ?? [];
   const [codes, setCodes] = useState<string[] | null>(null);
   const [removeOthers, setRemoveOthers] = useState(false);
@@ -58,7 +58,7 @@ export function OwnPasskeysCard({ reloadCount, onChanged }: Props): JSX.Element 
       {status.enabled || !isAdministrator ? <p>{reason || purpose}</p> : null}
       {isAdministrator ? <PasskeySetup status={status} onChanged={onChanged} /> : null}
       {own.passkeys.length ? (
-        <ul class="list">
+        <ul class="list wrapped">
           {own.passkeys.map((passkey) => (
             <ListItem key={passkey.id} icon={Fingerprint} name={passkey.name} subtitle={describeUse(passkey)}>
               {passkey.passwordless ? null : <Badge>{passkey.usable ? "second factor only" : "not usable"}</Badge>}

@@ -20,7 +20,10 @@ interface Props {
 export function PasskeySecondFactor({ pendingMfa, onCancel, validate, children }: Props): JSX.Element | null {
   const { passkey, constraints, namespace } = pendingMfa;
   const needsPasskey = constraints.some((factors) => factors.every(({ type }) => type === "passkey"));
-  const status = useQuery(async () => (passkey ? fetchPasskeyStatus(namespace) : null), [namespace]).value;
+  const { value: status, error } = useQuery(
+    async () => (passkey ? fetchPasskeyStatus(namespace) : null),
+    [passkey, namespace],
+  );
   const [next, setNext] = useState<{ remaining: PendingMfaLogin; payload: Data } | null>(null);
   if (next) return <>{children(next.remaining, next.payload)}</>;
   if (!passkey && !needsPasskey) return <>{children(pendingMfa, {})}</>;
@@ -30,15 +33,15 @@ export function PasskeySecondFactor({ pendingMfa, onCancel, validate, children }
         <p>This login requires a passkey, and you have none. Ask an administrator for a new invitation.</p>
       </Form>
     );
-  if (!status) return null;
-  const reason = unavailableReason(status);
+  if (!status && !error) return null;
+  const reason = status ? unavailableReason(status) : ""; // If the status is unknown, the user can still try.
   const sign = async (): Promise<void> => {
     const payload = { passkey: [await signWithPasskey(passkey.options)] };
     if (passkey.remaining.length)
       return setNext({ remaining: { ...pendingMfa, constraints: passkey.remaining }, payload });
-    await validate(payload).catch((error) => {
-      if (hasStatus(error, 400)) throw new Error("This login attempt has timed out. Cancel it and start again.");
-      throw error;
+    await validate(payload).catch((failure) => {
+      if (hasStatus(failure, 400)) throw new Error("This login attempt has timed out. Cancel it and start again.");
+      throw failure;
     });
   };
   const skip = { label: "Use a code instead", action: async () => setNext({ remaining: pendingMfa, payload: {} }) };

@@ -6,23 +6,15 @@ import { type CapabilityCheck, fetchCapabilities } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
 
-export const RENEW_PATH = "sys/leases/renew";
-export const REVOKE_PATH = "sys/leases/revoke";
+const RENEW_PATH = "sys/leases/renew";
+const REVOKE_PATH = "sys/leases/revoke";
 
 /** Renders a lease's expiry, with buttons to renew and revoke it. */
-export function LeaseRow({
-  id,
-  may,
-  onChanged,
-}: {
-  id: string;
-  may: CapabilityCheck;
-  onChanged: () => void;
-}): JSX.Element {
+function LeaseRow({ id, may, onChanged }: { id: string; may: CapabilityCheck; onChanged: () => void }): JSX.Element {
   const query = useQuery(
     () => post<{ expire_time: string | null; renewable: boolean }>("sys/leases/lookup", { lease_id: id }),
     [id],
@@ -88,27 +80,30 @@ export function LeaseBrowser(): JSX.Element {
           </span>
         )}
       </p>
-      <TruncationNotice total={query.value?.names.length ?? 0} />
       <QueryResult query={query}>
         {({ names, may }) =>
           names.length ? (
-            <ul class="list">
-              {names.slice(0, MAX_ROWS).map((name) => (
-                <li class="item" key={folder + name}>
-                  {name.endsWith("/") ? (
-                    <button type="button" class="whole" onClick={() => setFolder(folder + name)}>
-                      <Folder />
-                      <span class="names">
-                        <strong>{name.slice(0, -1)}</strong>
-                      </span>
-                      <ChevronRight />
-                    </button>
-                  ) : (
-                    <LeaseRow id={folder + name} may={may} onChanged={query.reload} />
-                  )}
-                </li>
-              ))}
-            </ul>
+            <SearchableList items={names} label="Search leases" textOf={(name) => name}>
+              {(matches) => (
+                <ul class="list wrapped">
+                  {matches.map((name) => (
+                    <li class="item" key={folder + name}>
+                      {name.endsWith("/") ? (
+                        <button type="button" class="whole" onClick={() => setFolder(folder + name)}>
+                          <Folder />
+                          <span class="names">
+                            <strong>{name.slice(0, -1)}</strong>
+                          </span>
+                          <ChevronRight />
+                        </button>
+                      ) : (
+                        <LeaseRow id={folder + name} may={may} onChanged={query.reload} />
+                      )}
+                    </li>
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
           ) : (
             <p class="quiet">There are no leases.</p>
           )

@@ -1,7 +1,7 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest } from "../api";
+import { save } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Button } from "../components/button";
 import { DialogButton } from "../components/dialog-button";
@@ -9,12 +9,19 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { MaskedValue } from "../components/masked-value";
 import { PolicyField } from "../components/policy-field";
+import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { parseNameList } from "../format";
+import { formatDuration } from "../format";
 import { useUnsavedChangesWarning } from "../router";
 
 /** Orphan tokens are not revoked when their creator logs out. */
 const CREATE_ORPHAN_PATH = "auth/token/create-orphan";
+
+interface NewToken {
+  client_token: string;
+  /** In seconds. It is 0 if the token does not expire. */
+  lease_duration: number;
+}
 
 /** Renders a button that creates a token for an application, as an orphan if permitted. */
 export function NewTokenButton({ onCreated }: { onCreated: () => void }): JSX.Element {
@@ -28,29 +35,31 @@ export function NewTokenButton({ onCreated }: { onCreated: () => void }): JSX.El
 /** Creates a token with a name, policies and a TTL, and shows it once. */
 function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: () => void }): JSX.Element {
   const [name, setName] = useState("");
-  const [policies, setPolicies] = useState("");
+  const [policies, setPolicies] = useState<string[]>([]);
   const [ttl, setTtl] = useState("");
-  const [token, setToken] = useState("");
+  const [token, setToken] = useState<NewToken | null>(null);
   useUnsavedChangesWarning(Boolean(token), "Close this dialog? The token will not be shown again.");
-  const canCreateOrphan = useQuery(
+  const mayCreateOrphan = useQuery(
     async () => (await fetchCapabilities(CREATE_ORPHAN_PATH))(CREATE_ORPHAN_PATH, "update"),
     [],
-  ).value;
-  const create = async (): Promise<void> => {
-    const body = { display_name: name, policies: parseNameList(policies), ...(ttl ? { ttl } : {}) };
-    setToken(
-      String(
-        (await apiRequest("POST", canCreateOrphan ? CREATE_ORPHAN_PATH : "auth/token/create", body)).auth?.client_token,
-      ),
-    );
+  );
+  const create = async (isOrphan: boolean): Promise<void> => {
+    // Without policies, the token would get all of its creator's.
+    if (!policies.length) throw new Error("Enter at least one policy.");
+    const body = { display_name: name.trim(), policies, ttl: ttl.trim() || undefined };
+    const { auth } = await save(isOrphan ? CREATE_ORPHAN_PATH : "auth/token/create", body);
+    setToken(auth as unknown as NewToken);
     onCreated();
   };
   if (token) {
     return (
       <div role="status">
-        <p>Copy the token now. It will not be shown again.</p>
+        <p>
+          Copy the token now. It will not be shown again.
+          {token.lease_duration ? ` It expires in ${formatDuration(token.lease_duration)}.` : ""}
+        </p>
         <div class="suggestion">
-          <MaskedValue value={token} label="token" />
+          <MaskedValue value={token.client_token} label="token" />
         </div>
         <p>
           <Button label="Done" kind="main" onClick={onClose} />
@@ -59,16 +68,20 @@ function NewTokenForm({ onClose, onCreated }: { onClose: () => void; onCreated: 
     );
   }
   return (
-    <Form action={create} submitLabel="Create" onCancel={onClose}>
-      <Field label="Name" required autofocus value={name} onValueChange={setName} />
-      <PolicyField required placeholder="backups" value={policies} onValueChange={setPolicies} />
-      <Field
-        label="Lifetime"
-        placeholder="32 days"
-        value={ttl}
-        onValueChange={setTtl}
-        hint={`For example, 8h or 90d. The application can renew the token.${canCreateOrphan === false ? " The token is revoked when you log out." : ""}`}
-      />
-    </Form>
+    <QueryResult query={mayCreateOrphan}>
+      {(isOrphan) => (
+        <Form action={() => create(isOrphan)} submitLabel="Create" onCancel={onClose}>
+          <Field label="Name" required autofocus value={name} onValueChange={setName} />
+          <PolicyField required placeholder="backups" value={policies} onValueChange={setPolicies} />
+          <Field
+            label="Lifetime"
+            placeholder="32d"
+            value={ttl}
+            onValueChange={setTtl}
+            hint={`For example, 8h or 90d. The application can renew the token.${isOrphan ? "" : " The token is revoked when you log out."}`}
+          />
+        </Form>
+      )}
+    </QueryResult>
   );
 }

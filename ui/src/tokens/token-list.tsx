@@ -1,63 +1,103 @@
 import { Ticket, Trash2 } from "lucide-preact";
 import type { JSX } from "preact";
-import { listKeys, post } from "../api";
+import { useState } from "preact/hooks";
+import { ApiError, get, hasStatus, listKeys, nullIfDenied, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
+import { Button } from "../components/button";
 import { ConfirmButton } from "../components/confirm-button";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
-import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { SearchableList } from "../components/searchable-list";
+import { MAX_ROWS } from "../components/truncation-notice";
+import { useQuery } from "../components/use-query";
 import { verbatim } from "../translation";
 import { formatPolicies, type Token } from "./token";
 
 const REVOKE_ACCESSOR_PATH = "auth/token/revoke-accessor";
 
-/** Lists the first MAX_ROWS tokens, with buttons to revoke them. Change `reloadCount` to reload. */
+interface Row {
+  accessor: string;
+  /** Missing if the user may not look it up. */
+  token?: Token;
+}
+
+/** Look up a token. Returns no row if it has expired or was revoked since it was listed. */
+async function lookUp(accessor: string): Promise<Row[]> {
+  try {
+    return [{ accessor, token: await post<Token>("auth/token/lookup-accessor", { accessor }) }];
+  } catch (error) {
+    if (error instanceof ApiError && /invalid accessor|bad token/.test(error.message)) return [];
+    if (hasStatus(error, 403)) return [{ accessor }];
+    throw error;
+  }
+}
+
+/** List the tokens by name, with the user's own first. Each needs a request, so only `limit` of them are looked up. */
+async function listTokens(limit: number): Promise<{ rows: Row[]; ownAccessor?: string; omitted: number }> {
+  const [accessors, own] = await Promise.all([
+    listKeys("auth/token/accessors"),
+    nullIfDenied(get<Token>("auth/token/lookup-self")),
+  ]);
+  const others = accessors.filter((accessor) => accessor !== own?.accessor);
+  const rows: Row[] = [];
+  // Browsers fail requests if thousands are pending.
+  for (let start = 0; start < Math.min(limit, others.length); start += MAX_ROWS) {
+    rows.push(...(await Promise.all(others.slice(start, start + MAX_ROWS).map(lookUp))).flat());
+  }
+  rows.sort((a, b) => nameOf(a).localeCompare(nameOf(b)));
+  if (own && others.length < accessors.length) rows.unshift({ accessor: own.accessor, token: own });
+  return { rows, ownAccessor: own?.accessor, omitted: Math.max(0, others.length - limit) };
+}
+
+const nameOf = ({ accessor, token }: Row): string => token?.display_name || accessor;
+
+const describe = ({ accessor, token }: Row): string =>
+  token
+    ? `Policies: ${formatPolicies(token)}. Accessor: ${verbatim(accessor)}`
+    : "You do not have permission to look up this token.";
+
+/** Lists the tokens, with buttons to revoke them. Change `reloadCount` to reload. */
 export function TokenList({ reloadCount }: { reloadCount: number }): JSX.Element {
-  const query = useQuery(async () => {
-    const accessors = await listKeys("auth/token/accessors");
-    const lookUpAccessor = (accessor: string): Promise<Token | null> =>
-      post<Token>("auth/token/lookup-accessor", { accessor }).catch(() => null);
-    const tokens = await Promise.all(accessors.slice(0, MAX_ROWS).map(lookUpAccessor));
-    return {
-      count: accessors.length,
-      tokens: tokens.filter((token) => token !== null),
-      mayRevoke: (await fetchCapabilities(REVOKE_ACCESSOR_PATH))(REVOKE_ACCESSOR_PATH, "update"),
-    };
-  }, [reloadCount]);
-  const revoke = async (accessor: string): Promise<void> => {
-    await post(REVOKE_ACCESSOR_PATH, { accessor });
-    query.reload();
+  const [limit, setLimit] = useState(MAX_ROWS);
+  const query = useQuery(() => listTokens(limit), [limit], reloadCount);
+  const may = useQuery(() => fetchCapabilities(REVOKE_ACCESSOR_PATH), []).value;
+  const renderRow = (row: Row): JSX.Element => {
+    const { accessor, token } = row;
+    const isOwn = accessor === query.value?.ownAccessor;
+    return (
+      <ListItem key={accessor} icon={Ticket} name={nameOf(row)} subtitle={describe(row)}>
+        {isOwn ? <Badge kind="good">your token</Badge> : null}
+        {token ? (
+          <Badge>{token.expire_time ? <RelativeTime time={token.expire_time} /> : "never expires"}</Badge>
+        ) : null}
+        {may?.(REVOKE_ACCESSOR_PATH, "update") ? (
+          <ConfirmButton
+            label="Revoke"
+            icon={Trash2}
+            question={`Revoke the token of ${verbatim(nameOf(row))}, including its child tokens and leases?${isOwn ? " This is the token that you are using, so you will be logged out." : ""}`}
+            action={() => post(REVOKE_ACCESSOR_PATH, { accessor }).then(query.reload)}
+          />
+        ) : null}
+      </ListItem>
+    );
   };
   return (
     <section>
       <h2>All tokens</h2>
       <QueryResult query={query}>
-        {({ count, tokens, mayRevoke }) => (
+        {({ rows, omitted }) => (
           <>
-            <TruncationNotice total={count} />
-            <ul class="list">
-              {tokens.map((token) => (
-                <ListItem
-                  key={token.accessor}
-                  icon={Ticket}
-                  name={token.display_name}
-                  subtitle={`Policies: ${formatPolicies(token)}. Accessor: ${verbatim(token.accessor)}`}
-                >
-                  <Badge>{token.expire_time ? <RelativeTime time={token.expire_time} /> : "never expires"}</Badge>
-                  {mayRevoke ? (
-                    <ConfirmButton
-                      label="Revoke"
-                      icon={Trash2}
-                      question={`Revoke the token of ${verbatim(token.display_name)}, including its child tokens and leases?`}
-                      action={() => revoke(token.accessor)}
-                    />
-                  ) : null}
-                </ListItem>
-              ))}
-            </ul>
+            {omitted ? (
+              <p>
+                The list and its search cover {rows.length} of {rows.length + omitted} tokens.{" "}
+                <Button label="Load all tokens" onClick={() => setLimit(Infinity)} />
+              </p>
+            ) : null}
+            <SearchableList items={rows} label="Search tokens" textOf={(row) => `${nameOf(row)} ${describe(row)}`}>
+              {(matches) => <ul class="list wrapped">{matches.map(renderRow)}</ul>}
+            </SearchableList>
           </>
         )}
       </QueryResult>
