@@ -1629,6 +1629,25 @@ INTENDED = (
         ours="400|.*does not belong to role.*",
     ),
     Intended(
+        "Caveau revokes the tokens of a deleted entity, so a lookup fails. OpenBao keeps them, and denies their use.",
+        request=r'POST auth/token/lookup \{"token": "\$t"\}',
+        aspect="status|error",
+        ours=r"403|\['bad token'\]",
+        theirs="200|no errors",
+    ),
+    Intended(
+        "Caveau revokes the tokens of a deleted AppRole. OpenBao only rejects their renewal.",
+        request="t POST auth/token/renew-self",
+        aspect="error",
+        theirs=".*does not exist during renewal.*",
+    ),
+    Intended(
+        "In Caveau, writing a policy keeps the settings that the request omits. OpenBao resets them.",
+        request=r"GET sys/policies/acl/e-\$n",
+        aspect=r"keys data\.expiration|value data\.allow_wildcards_in_identity_templates",
+        ours="string|True",
+    ),
+    Intended(
         "Caveau returns `[]` for an empty list. OpenBao returns `null`.",
         request=r"POST \$ssh/lookup .*",
         aspect=r"type data\.roles",

@@ -10,6 +10,8 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
+from caveau.tests.support.released import RELEASES, V0_10
+
 
 @dataclass(frozen=True, slots=True)
 class Accepted:
@@ -39,6 +41,11 @@ RESPONSES = (
     CorrectedResult(
         "writing config/ca again replaced the CA key, so that hosts rejected all new certificates",
         r"POST \$ssh/config/ca .* => fails with 400 .*keys are already configured",
+    ),
+    SecurityFix(
+        "the tokens of a deleted entity were kept, and so were their leases",
+        r'identity: what a login gets: POST auth/token/lookup \{"token": "\$t"\} => fails with 403',
+        tuple(RELEASES)[: list(RELEASES).index(V0_10) + 1],
     ),
     CorrectedResult(
         "an empty patch of a secret that does not exist reported success",

@@ -6,6 +6,7 @@ import asyncio
 from contextlib import suppress
 from dataclasses import replace
 
+import jwt
 import pytest
 from caveau.auth import userpass
 from caveau.framework.errors import InvalidRequest, PermissionDenied
@@ -14,6 +15,9 @@ from caveau.server.maintenance.integrity.lost_tokens import revoke_lost_token
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.passkeys.conftest import PasskeyServer
+from caveau.tests.support.tools import needs_cel
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
 pytestmark = pytest.mark.heavy
 
@@ -229,6 +233,23 @@ async def test_disabling_an_auth_method_revokes_its_batch_tokens_except_the_call
     await restore(server)
     await server.call("delete", "sys/auth/approle")
     assert not await server.reads(tokens[2])
+
+
+@needs_cel
+@pytest.mark.slow
+async def test_disabling_an_auth_method_revokes_a_batch_token_without_an_entity(server):
+    key = ec.generate_private_key(ec.SECP256R1())
+    public = key.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    await server.admin("sys/auth/jwt", type="jwt", config={"token_type": "batch"})
+    await server.admin("auth/jwt/config", jwt_validation_pubkeys=[public])
+    await server.admin("auth/jwt/cel/role/job", cel_program={"expression": "pb.Auth{policies: ['all']}"})
+    body = {"role": "job", "jwt": jwt.encode({"sub": "job", "exp": server.clock.time() + 60}, key, "ES256")}
+    auth = (await server.call("update", "auth/jwt/cel/login", body, "")).auth
+    assert (auth["token_type"], auth["entity_id"]) == ("batch", "")
+    lease = await server.lease(auth["client_token"])
+    await server.call("delete", "sys/auth/jwt")
+    assert not await server.reads(auth["client_token"])
+    assert not await server.has_lease(lease)
 
 
 async def test_a_repair_that_loses_the_record_of_a_disabled_auth_method_revives_no_batch_token(server):

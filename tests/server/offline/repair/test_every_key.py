@@ -56,6 +56,7 @@ NOT_DAMAGED = {
     "sys/token/batch-keys": "only a migration from Vault writes it",
     "sys/token/ending": "lasts for one revocation: see test_unfinished_revocations.py",
     "sys/token/disabled": "lasts for one revocation: see test_unfinished_revocations.py",
+    "sys/token/mount-generation": "exists only after an auth method was disabled: see test_deleted_accounts.py",
     "sys/intent": "lasts for one request to another system",
     "sys/lockout": "ends without a revocation",
     "sys/applied": "has hashes of applied values, and grants nothing",
