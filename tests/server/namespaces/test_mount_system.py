@@ -6,6 +6,7 @@ import ssl
 from unittest.mock import patch
 
 import pytest
+from caveau.framework import Request
 from caveau.framework.errors import (
     InvalidRequest,
 )
@@ -41,6 +42,15 @@ async def test_data_that_an_engine_wraps_names_its_mount(server, system):
     info = await system.wrap({"a": "b"}, 60)
     lookup = await server.call("update", "sys/wrapping/lookup", {"token": info.token})
     assert lookup.data["creation_path"] == "kv-v1/wrapped"
+
+
+async def test_the_server_can_set_a_password_without_a_client_as_a_migration_does(server):
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    mount, password = server.tenant.router["auth/userpass/"], {"password": "a password"}
+    await server.tenant.store.run(
+        lambda txn: mount.engine.handle(Request("update", "users/ann", PrefixView(txn, mount.prefix), password))
+    )
+    assert (await server.call("update", "auth/userpass/login/ann", password, "")).auth["client_token"]
 
 
 @pytest.mark.parametrize("is_mounted", [True, False])
