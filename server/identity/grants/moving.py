@@ -59,10 +59,8 @@ class GrantMove:
     async def run(self, *, dry_run: bool) -> list[str]:
         """Move the grants that may follow, and return warnings about the holders whose access changes."""
         losing, gaining = list[Holder](), list[Holder]()
-        for holder in [holder async for holder in self._holders.in_mount(self._req, self._source.mount)]:
-            before, path = MountGrants(holder.record.grants, self._old_uuid), self._source.path
-            if not (before.level(path) or (is_folder(path) and any(before.inside(path)))):
-                continue
+        for holder in await self._affected_holders():
+            before = MountGrants(holder.record.grants, self._old_uuid)
             grants = await self._grants_after(holder)
             if grants != holder.record.grants and not dry_run:
                 await self._holders.save_moved(self._req, holder, grants, self._target.mount)
@@ -70,8 +68,8 @@ class GrantMove:
             changes = await self._level_changes(before, after)
             if any(reduces_access(old, new) for old, new in changes):
                 losing.append(holder)
-            # A narrower grant or a policy may have restricted the holder only at the old path.
-            is_raised = any(old and reduces_access(new, old) for old, new in changes)
+            is_raised = any(reduces_access(new, old) for old, new in changes)
+            # A policy may have restricted the holder only at the old path.
             if is_raised or (any(map(all, changes)) and await self._escapes_policy(holder, before, after)):
                 gaining.append(holder)
         warnings = [
@@ -82,6 +80,16 @@ class GrantMove:
         if self._restriction:
             warnings.append(f"Grants stay at the old path, because {self._restriction}.")
         return warnings
+
+    async def _affected_holders(self) -> list[Holder]:
+        """Return the holders who have a grant that applies at the source or the target, or inside one of them."""
+        affected: dict[str, Holder] = {}
+        for location in (self._source, self._target):
+            async for holder in self._holders.in_mount(self._req, location.mount):
+                grants, path = MountGrants(holder.record.grants, location.mount.entry.uuid), location.path
+                if grants.level(path) or (is_folder(path) and any(grants.inside(path))):
+                    affected[holder.record.id] = holder
+        return sorted(affected.values(), key=lambda holder: holder.label)
 
     async def _grants_after(self, holder: Holder) -> tuple[KvGrant, ...]:
         source, target, grants = self._source, self._target, holder.record.grants

@@ -115,7 +115,7 @@ async def test_the_caller_is_told_if_a_restricting_grant_no_longer_applies(serve
     ):
         await server.user(name)
         await server.grant(name, grants)
-    assert (await server.move("v2/taxes/", "v2/family/")).warnings == [GAINS.format("entity bob")]
+    assert (await server.move("v2/taxes/", "v2/family/")).warnings == [GAINS.format("entity bob, entity eve")]
 
 
 async def test_holders_are_named_up_to_a_limit_and_only_to_those_who_may_see_them(server, ann):
@@ -221,3 +221,13 @@ async def test_no_grant_follows_into_a_mount_that_is_being_disabled(server, ann)
     await server.tenant.store.run(remove_entry)
     with pytest.raises(InvalidRequest, match="just been disabled"):
         await server.move("v1/family", "v2/home")
+
+
+@pytest.mark.parametrize("mount", ["v1", "v2"])
+async def test_a_move_into_a_shared_folder_names_who_gains_access(server, ann, mount):
+    await server.grant("ann", {f"{mount}/shared/": "reader"})
+    body = {"from": "v2/family/wifi", "dry_run": True}
+    shared = await server.call("update", "sys/move", body | {"to": f"{mount}/shared/"})
+    private = await server.call("update", "sys/move", body | {"to": f"{mount}/private/"})
+    assert (list(shared.warnings), list(private.warnings)) == ([GAINS.format("entity ann")], [])
+    assert (await server.move("v2/family", f"{mount}/shared/family")).warnings == [GAINS.format("entity ann")]
