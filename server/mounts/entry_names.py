@@ -66,6 +66,7 @@ _NAMESPACE_NAMES: Final = {
     "sys/cubbyhole/": "an entry in a token's cubbyhole",
     "sys/lease/id/": "a lease",
     "sys/lease/": "an index entry of a lease",
+    "sys/sent-link/": "the record of a one-time link",
     "sys/expire/": "an entry of the expiration index",
     "identity/entity/": "the entity with ID {}",
     "identity/group/": "the group with ID {}",

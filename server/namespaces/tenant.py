@@ -30,6 +30,7 @@ from ..access.policy.policies import POLICY_KIND, PolicyStore
 from ..access.requests.control_group import ControlGroups
 from ..access.requests.quota_enforcement import QuotaEnforcer
 from ..access.requests.routing import Routing
+from ..access.requests.sent_links import SentLinks
 from ..access.requests.wrapping import Wrapping
 from ..access.tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
 from ..identity import oidc_schedule
@@ -146,6 +147,7 @@ class Tenant:
             namespace, self.store, self.tokens, self.identity, self.expiry, self.clock
         )
         self.wrapping = Wrapping(self.routing, self.store, self.tokens, self.clock)
+        self.sent_links = SentLinks(namespace, self.tokens, self.expiry, self.clock)
         self.control_groups = ControlGroups(
             namespace, self.wrapping, self.tokens, self.clock, self._committed_profile, self._approval_generation,
             self.hooks.handle,

@@ -9,6 +9,7 @@ from contextlib import asynccontextmanager, suppress
 from ...framework import View
 from ...framework.errors import Unavailable
 from ..access.requests.request import LogicalRequest
+from ..access.requests.sent_links import record_use
 from ..access.requests.wrapping import invalid_token_error
 from ..access.tokens.tokens import TokenEntry
 from ..namespaces.tenant import Tenant
@@ -35,6 +36,7 @@ class TokenUses:
         async def use(txn: View) -> TokenEntry | None:
             if (token := await tokens.use(txn, key)) is not None and token.num_uses < 0:
                 tokens.last_uses.schedule(txn, key)
+                await record_use(txn, token)
             return token
 
         async def revoke_if_used_up(txn: View) -> None:

@@ -64,8 +64,7 @@ class WrappingRoutes(RouteGroup):
             if req.caller.policies != (wrapping.WRAPPING_POLICY,):
                 raise InvalidRequest("wrapping token is not valid or does not exist")
             return await self.wrapping.unwrap_response(req, await wrapping.load_wrapped(root_view(req), req.caller))
-        entry, wrapped = await self.wrapping.look_up(root_view(req), token)
-        await self.tokens.trees.revoke(root_view(req), entry.key)
+        _, wrapped = await self.wrapping.consume(root_view(req), token)
         return await self.wrapping.unwrap_response(req, wrapped)
 
     @update("wrapping/rewrap", in_namespaces=True)

@@ -33,7 +33,7 @@ _OF_SERVER = (
 _OF_TENANT = (
     "accounts", "ceremonies", "control_groups", "enrollments", "identity", "intents", "leases", "lockout_site", "mfa",
     "mfa_logins", "mounts", "passwords", "policies", "revocations", "revoker", "router", "routing", "sessions",
-    "start_task", "store", "tokens", "two_factor", "wrapping", "machine_reports",
+    "start_task", "store", "tokens", "two_factor", "wrapping", "machine_reports", "sent_links",
 )  # fmt: skip
 
 

@@ -62,6 +62,7 @@ SYSTEM = (
     GroupEntry("sys.raw", "RawRoutes", ("raw/",), in_kernel=True),
     GroupEntry("sys.remount", "RemountRoutes", ("remount/",), in_kernel=True),
     GroupEntry("sys.search", "SearchRoutes", ("search/",), in_kernel=True),
+    GroupEntry("sys.sent_links", "SentLinkRoutes", ("links/", "self/"), in_kernel=True),
     GroupEntry("sys.snapshot_auto", "SnapshotAutoRoutes", ("storage/raft/snapshot-auto/", "storage/restore-report/")),
     GroupEntry("sys.storage_health", "StorageHealthRoutes", ("storage/repair/", "storage/verify/"), in_kernel=True),
     GroupEntry("sys.stored_snapshots", "StoredSnapshotRoutes", ("storage/raft/scheduled-snapshots/",), in_kernel=True),

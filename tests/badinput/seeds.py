@@ -402,6 +402,7 @@ def _batch_token(server: FuzzedServer) -> Encoded:
 SEEDS |= {
     "POST sys/generate-root/update": lambda server: _second_share(server, "generate-root", "attempt"),
     "POST sys/rekey/update": lambda server: _second_share(server, "rekey", "init", secret_shares=1, secret_threshold=1),
+    "POST sys/links/status": lambda server: Seed({"token": _wrapping_token(server)}, 200),
     "POST sys/wrapping/lookup": lambda server: Seed({"token": _wrapping_token(server)}, 400),
     "GET auth/token/lookup-self batch": _token_seed(_batch_token, 200),
     "GET auth/token/lookup-self migrated": _token_seed(

@@ -30,6 +30,7 @@ from .envelope import envelope, is_empty
 from .privileged import root_view
 from .request import CoreRequest, LogicalRequest
 from .routing import Routing
+from .sent_links import record_use
 
 UNWRAP, _REWRAP = "sys/wrapping/unwrap", "sys/wrapping/rewrap"
 CONSUMING_PATHS = frozenset({UNWRAP, _REWRAP})
@@ -152,10 +153,16 @@ class Wrapping:
             return None
         return entry if request.path == UNWRAP else None
 
-    async def rewrap(self, view: View, token: str) -> Response:
-        """Move the response of ``token`` to a new wrapping token, and restart its TTL."""
+    async def consume(self, view: View, token: str) -> tuple[TokenEntry, WrappedResponse]:
+        """Like ``look_up``, and revoke the token."""
         entry, wrapped = await self.look_up(view, token)
         await self._tokens.trees.revoke(view, entry.key)
+        await record_use(view, entry)
+        return entry, wrapped
+
+    async def rewrap(self, view: View, token: str) -> Response:
+        """Move the response of ``token`` to a new wrapping token, and restart its TTL."""
+        entry, wrapped = await self.consume(view, token)
         fresh = replace(wrapped, creation_time=self._clock.time())
         return await self._store_wrapped(view, fresh, entry.namespace)
 

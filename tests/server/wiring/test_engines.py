@@ -21,7 +21,7 @@ IN_NAMESPACES = {
     "internal/audit", "internal/counters", "internal/specs", "internal/ui", "leader", "leases", "locked-users", "mfa",
     "mounts", "move", "namespaces", "plugins", "policies", "policy", "remount", "renew", "replication", "revoke",
     "revoke-force", "revoke-prefix", "seal-backend-status", "seal-status", "search", "tools", "version-history",
-    "wrapping",
+    "wrapping", "links", "self",
 }  # fmt: skip
 """The resources that a namespace has. Before you add one, make sure that it shows and changes nothing outside of it."""
 
