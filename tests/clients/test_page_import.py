@@ -31,12 +31,18 @@ def test_import_does_not_overwrite_existing_secrets(page, accessible, tmp_path):
     page.wait_for_text("secret/old/Home/Router")
     accessible()
     page.click("Import 2 secrets")
-    page.wait_for_text("1 secret imported")
+    page.wait_for_text("2 secrets imported")
     page.wait_for_text("The file has 3 entries")
     page.wait_for_text("Empty entries: 1")
     page.wait_for_text("old/Empty")
-    page.wait_for_text("Skipped because they already exist: 1")
+    page.wait_for_text("Numbered because another secret has the name: 1")
+    page.wait_for_text("old/Mail (2)")
     accessible()
+    page.click("Import another file")
+    page.upload("File", export)
+    page.fill("Folder", "old")
+    page.click("Import 2 secrets")
+    page.wait_for_text("Skipped because they already exist: 2")
     page.run("location.hash = '#/secrets/secret/old/Mail'")
     page.click("Show password")
     page.wait_for_text("newer")
@@ -89,3 +95,23 @@ def test_a_dotenv_file_becomes_one_secret(page, accessible, client, tmp_path):
     page.click("Import 1 secret")
     page.wait_for_text("1 secret imported")
     assert client.read("secret/data/services/photos")["data"]["data"] == {"PASSWORD": "a,b$c", "EMPTY": ""}
+
+
+def test_cancel_stops_an_import_and_reports_the_result(page, client, tmp_path):
+    export = tmp_path / "many.csv"
+    export.write_text("name,username,password\n" + "".join(f"site{number},ann,pw\n" for number in range(50)))
+    page.run("location.hash = '#/import'")
+    page.upload("File", export)
+    page.fill("Folder", "cancelled")
+    page.run("""
+        const [send, released] = [fetch, new Promise((resolve) => (window.release = resolve))];
+        window.fetch = (url, init) => url.includes("/data/") ? released.then(() => send(url, init)) : send(url, init);
+    """)
+    page.click("Import 50 secrets")
+    page.click("Cancel")
+    page.run("release()")
+    page.wait_for_text("4 secrets imported")
+    page.wait_for_text("Not imported because you cancelled: 46")
+    assert "Delete the file now" not in page.text
+    mount = page.run("return document.querySelector('a.button.main').hash").split("/")[2]
+    assert len(client.list(f"{mount}/metadata/cancelled")["data"]["keys"]) == 4

@@ -128,7 +128,7 @@ def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):
     page.fill("New path", "secret/archive")
     accessible()
     page.press("Enter")
-    page.wait_for_text("Moved to secret/archive.")
+    page.wait_for_text("Moved to secret/archive/.")
     page.click("web")
     page.click("Remove web from favourites")  # The favourite has followed the move.
     page.click("Tools")

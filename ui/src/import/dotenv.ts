@@ -33,6 +33,7 @@ export function parseDotenvFile({ text, encodingGuessed }: DecodedText, fileName
       text,
       (warning) => warnings.push(warning),
       (skipped) => skippedNames.push(skipped),
+      (warning) => warnings.push(warning),
     );
     return { name, variables: Object.fromEntries(variables), warnings, skippedNames };
   } catch (error) {

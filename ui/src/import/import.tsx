@@ -92,7 +92,7 @@ function TableImport({ parsed, onRestart }: { parsed: CsvTable; onRestart: () =>
         kinds={kinds}
         onChange={setKinds}
         onHeaderRowChange={handleHeaderRowChange}
-        escaped={parsed.escaped ? table.escaped : null}
+        escaped={parsed.hasEntities ? table.escaped : null}
         onEscapedChange={(escaped) => setTable({ ...table, escaped })}
       />
       {kinds.some(Boolean) ? <ImportPreview source={source} onRestart={onRestart} /> : null}

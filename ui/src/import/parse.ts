@@ -50,7 +50,8 @@ function detectAndParse(bytes: Uint8Array, fileName: string): ParsedFile {
   const advice = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(trimmed))?.[1];
   if (advice) throw new ImportError(advice);
   if (trimmed.startsWith("<")) return parseKeePassXml(trimmed);
-  if (/^(\{|\[\s*\{)/.test(trimmed)) return parseJsonExport(trimmed, fileName);
+  const uncommented = trimmed.replace(/^(?:(?:#|\/\/).*[\r\n]\s*)+/, "");
+  if (/^(\{|\[\s*\{)/.test(uncommented)) return parseJsonExport(uncommented, fileName);
   const dotenv = parseDotenvFile({ text, encodingGuessed }, fileName);
   if (dotenv) return dotenv;
   return { ...parseTable(text), encodingGuessed }; // untrimmed: a leading tab is an empty first cell

@@ -20,12 +20,16 @@ export function toPathSegment(name: string): string {
 export interface PlannedSecret {
   /** Relative to the mount. */
   path: string;
+  /** The path without the number that tells entries of the same name apart. */
+  basePath: string;
   values: Values;
 }
 
+export const numberedPath = (basePath: string, number: number): string => `${basePath} (${number})`;
+
 /** Assign paths under `folder`. Items with the same name are numbered; empty items and exact duplicates are skipped. */
 export function planImport(items: ImportItem[], folder: string): { secrets: PlannedSecret[]; skipped: SkippedItem[] } {
-  const planned = new Map<string, Values>();
+  const planned = new Map<string, PlannedSecret>();
   const skipped: SkippedItem[] = [];
   for (const { folders, name, values } of items) {
     const segments = [...folder.split("/"), ...folders].map(toPathSegment).filter(Boolean);
@@ -36,11 +40,11 @@ export function planImport(items: ImportItem[], folder: string): { secrets: Plan
     }
     const content = JSON.stringify(values);
     let path = basePath;
-    for (let suffix = 2; planned.has(path) && JSON.stringify(planned.get(path)) !== content; suffix++) {
-      path = `${basePath} (${suffix})`;
+    for (let suffix = 2; planned.has(path) && JSON.stringify(planned.get(path)?.values) !== content; suffix++) {
+      path = numberedPath(basePath, suffix);
     }
     if (planned.has(path)) skipped.push({ name: path, reason: "Duplicate entries" });
-    planned.set(path, values);
+    planned.set(path, { path, basePath, values });
   }
-  return { secrets: [...planned].map(([path, values]) => ({ path, values })), skipped };
+  return { secrets: [...planned.values()], skipped };
 }

@@ -1,6 +1,6 @@
 import { FileKey } from "lucide-preact";
-import type { ComponentChildren, JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import type { ComponentChildren, ComponentProps, JSX } from "preact";
+import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 import { Card } from "../components/card";
 import { Collapsible } from "../components/collapsible";
 import { EmptyState } from "../components/empty-state";
@@ -20,7 +20,7 @@ import type { ParsedExport } from "./item";
 import { planImport } from "./plan";
 import { ImportResult } from "./result";
 import { SkippedList } from "./skipped-list";
-import { type ImportOutcome, importSecrets } from "./write";
+import { importSecrets } from "./write";
 
 interface Props {
   source: ParsedExport;
@@ -38,7 +38,10 @@ export function ImportPreview({ source, variableCount, children, onRestart }: Pr
   const [selectedIndex, setSelectedIndex] = useState("0");
   const [folder, setFolder] = useState("");
   const [doneCount, setDoneCount] = useState(0);
-  const [outcome, setOutcome] = useState<ImportOutcome | null>(null);
+  // The result describes the import as it was started, whatever the form says by now.
+  const [result, setResult] = useState<Omit<ComponentProps<typeof ImportResult>, "onRestart"> | null>(null);
+  const running = useRef<AbortController | null>(null);
+  useEffect(() => () => running.current?.abort(), []);
   const destination = destinations.value?.[Number(selectedIndex)];
   const { secrets, skipped } = useMemo(() => {
     const planned = planImport(source.items, (destination?.folder ?? "") + folder);
@@ -49,7 +52,8 @@ export function ImportPreview({ source, variableCount, children, onRestart }: Pr
     ? pluralize(variableCount, "variable")
     : pluralize(secrets.length + skipped.length, "entry", "entries");
   const allSkipped = [...skipped, ...source.skippedParts];
-  useUnsavedChangesWarning(!outcome);
+  useUnsavedChangesWarning(!result);
+  if (result) return <ImportResult {...result} onRestart={onRestart} />;
   return (
     <QueryResult query={destinations}>
       {(options) => {
@@ -66,20 +70,12 @@ export function ImportPreview({ source, variableCount, children, onRestart }: Pr
             </EmptyState>
           );
         }
-        if (outcome) {
-          return (
-            <ImportResult
-              mount={destination.kv.path}
-              outcome={outcome}
-              entryCountText={entries}
-              skipped={allSkipped}
-              mayBeInUse={isDotenv}
-              onRestart={onRestart}
-            />
-          );
-        }
-        const startImport = async (): Promise<void> =>
-          setOutcome(await importSecrets(destination.kv, secrets, setDoneCount));
+        const startImport = async (): Promise<void> => {
+          running.current = new AbortController();
+          const outcome = await importSecrets(destination.kv, secrets, setDoneCount, running.current.signal);
+          const mount = destination.kv.path;
+          setResult({ mount, outcome, entryCountText: entries, skipped: allSkipped, mayBeInUse: isDotenv });
+        };
         return (
           <Card title={`${pluralize(secrets.length, "secret")} will be imported`}>
             <p>
@@ -95,7 +91,7 @@ export function ImportPreview({ source, variableCount, children, onRestart }: Pr
               submitLabel={`Import ${pluralize(secrets.length, "secret")}`}
               action={startImport}
               hideSubmit={!secrets.length}
-              onCancel={onRestart}
+              onCancel={() => (running.current ? running.current.abort() : onRestart())}
             >
               {children}
               <div class="sides">
@@ -111,7 +107,7 @@ export function ImportPreview({ source, variableCount, children, onRestart }: Pr
                   label="Folder"
                   value={folder}
                   onValueChange={setFolder}
-                  hint={`${isDotenv ? "" : "Folders from your file are created inside this folder. "}Existing secrets are not changed.`}
+                  hint={`${isDotenv ? "" : "Folders from your file are created inside this folder. "}Existing secrets are not changed. If another secret has the same name, the new one gets a number.`}
                 />
               </div>
               {doneCount ? <progress value={doneCount} max={secrets.length} aria-label="Import progress" /> : null}

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { MAX_ROWS, TruncationNotice } from "../components/truncation-notice";
+import { SearchableList } from "../components/searchable-list";
 import { verbatim } from "../translation";
 import type { SkippedItem } from "./item";
 
@@ -15,12 +15,15 @@ export function SkippedList({ skipped }: { skipped: SkippedItem[] }): JSX.Elemen
             <h3>
               {reason}: {names.length}
             </h3>
-            <TruncationNotice total={names.length} />
-            <ul>
-              {names.slice(0, MAX_ROWS).map((name, index) => (
-                <li key={index}>{verbatim(name)}</li>
-              ))}
-            </ul>
+            <SearchableList items={names} label="Search these entries" textOf={(name) => name}>
+              {(shown) => (
+                <ul>
+                  {shown.map((name, index) => (
+                    <li key={index}>{verbatim(name)}</li>
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
           </section>
         );
       })}

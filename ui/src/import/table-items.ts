@@ -107,6 +107,9 @@ const KEEPASSXC_HEADERS = ["Group", "Title", "Username", "Password", "URL", "Not
 const RECYCLE_BIN_NAME =
   /^(Recycle Bin|Papierkorb|Corbeille|Papelera|Paperera|Cestino|Prullenbak|Papirkurv|Papperskorg|Roskakori|Kosz|Koš|Kôš|Koš za smeće|Kuka|Lixeira|Reciclagem|Coș de gunoi|Çöp kutusu|Prügikast|Šiukšlinė|Keranjang Sampah|Корзина|Смітник|Кошче|Корпа за отпатке|Κάδος Ανακύκλωσης|סל־מחזור|سلة المهملات|ゴミ箱|휴지통|回收站|回收桶|ถังขยะ)$/;
 
+/** Bitwarden joins an entry's URIs with commas, which a URI can also contain. */
+const URI_SEPARATOR = /,(?=[a-z][\w+.-]*:\/\/|(?:[\w-]+\.)+[a-z]{2,}(?:[/:,]|$))/i;
+
 const hostnameOf = (address: string): string => {
   try {
     return new URL(address).hostname;
@@ -126,6 +129,7 @@ const decodeHtmlEntities = (text: string): string =>
 export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExport, "product"> {
   const headers = columnHeaders(table);
   const isKeePassXc = KEEPASSXC_HEADERS.every((name) => headers.some((header) => headerMatches(header, name)));
+  const joinsUris = headerMatches(headers[kinds.indexOf(URL_FIELD)] ?? "", "loginuri");
   // Rows may be longer than the header.
   const allowsExtraCells = kinds.includes(TRAILING_FIELDS_COLUMN) || table.headerIndex < 0;
   const result: Omit<ParsedExport, "product"> = { items: [], skipped: [], skippedParts: omittedParts(table, kinds) };
@@ -142,7 +146,8 @@ export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExpor
     const cells = table.escaped ? rawCells.map(decodeHtmlEntities) : rawCells;
     const cell = (kind: string): string => cells[kinds.indexOf(kind)] ?? "";
     const address = cell(URL_FIELD) === "http://sn" ? "" : cell(URL_FIELD); // LastPass's placeholder for secure notes
-    const name = cell(NAME_COLUMN).trim() || hostnameOf(address) || `line ${line}`;
+    const addresses = joinsUris ? address.split(URI_SEPARATOR) : [address];
+    const name = cell(NAME_COLUMN).trim() || hostnameOf(addresses[0] ?? "") || `line ${line}`;
     const reason = rowProblem(cells);
     if (reason) {
       result.skipped.push({ name: `${name} (line ${line})`, reason });
@@ -157,7 +162,7 @@ export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExpor
     const standard = [
       [USERNAME_FIELD, cell(USERNAME_FIELD)],
       [PASSWORD_FIELD, cell(PASSWORD_FIELD)],
-      [URL_FIELD, address],
+      ...addresses.map((url) => [URL_FIELD, url] as const),
       [TOTP_FIELD, cell(TOTP_FIELD)],
       [NOTES_FIELD, cell(NOTES_FIELD)],
     ] as const;

@@ -16,7 +16,9 @@ export interface CsvTable {
   rows: CsvRow[];
   /** The index of the header row, or -1. Any rows above it are titles. */
   headerIndex: number;
-  /** Whether cells contain HTML entities such as &amp;, as in some LastPass exports. */
+  /** Whether this is a LastPass export with HTML entities such as &amp;. */
+  hasEntities?: boolean;
+  /** Whether to decode them. */
   escaped: boolean;
   /** Whether the file was not Unicode and was decoded as Windows-1252. */
   encodingGuessed?: boolean;
@@ -114,7 +116,9 @@ export function parseTable(text: string): CsvTable {
     );
   }
   const isLastPass = rows[headerIndex]?.cells.some((cell) => headerMatches(cell, "grouping"));
-  return { rows, headerIndex, escaped: Boolean(isLastPass) && /&(amp|lt|gt|quot|#39);/.test(text) };
+  const hasEntities = Boolean(isLastPass) && /&(amp|lt|gt|quot|#39);/.test(text);
+  // An export that escapes has no raw &, so with one, the entities are part of the values.
+  return { rows, headerIndex, hasEntities, escaped: hasEntities && !/&(?!(amp|lt|gt|quot|#39);)/.test(text) };
 }
 
 /** Detect Enpass's headerless CSV, in which each row is a name followed by pairs of label and value. */

@@ -33,7 +33,7 @@ interface Props {
 
 /** Looks up where the token can create secrets in `folder`, and renders the "New secret" button for those locations. */
 export function AddSecretButton({ kvs, folder, primary }: Props): JSX.Element | null {
-  const locations = useQuery(() => findWritableLocations(kvs, folder), []).value;
+  const locations = useQuery(() => findWritableLocations(kvs, folder), [kvs, folder]).value;
   return locations ? <NewSecretButton locations={locations} primary={primary} /> : null;
 }
 
@@ -57,7 +57,7 @@ export function NoSecrets({
       unlisted: unlistable.filter((kv) => !isWriteOnly(rules, kv)).map((kv) => ({ kv, folder })),
       listDenied: unlistable.length > 0,
     };
-  }, []).value;
+  }, [kvs, folder]).value;
   if (!access) return null;
   const { locations, unlisted, listDenied } = access;
   if (!kvs.length) return <NoKvMount />;

@@ -33,7 +33,7 @@ async function projectsUsing(paths: string[]): Promise<string[]> {
 
 /** Names the projects of `caveau sync` that an action affects, as far as the user may see them. */
 export function AffectedProjects({ paths, action }: Props): JSX.Element | null {
-  const { value: names = [], error } = useQuery(() => projectsUsing(paths), [JSON.stringify(paths)]);
+  const { value: names = [], error } = useQuery(() => projectsUsing(paths), [paths]);
   if (error) return <p class="quiet">The list of affected projects could not be loaded.</p>;
   const more = names.length > MAX_NAMES_SHOWN ? ` and ${names.length - MAX_NAMES_SHOWN} more` : "";
   return names.length ? (

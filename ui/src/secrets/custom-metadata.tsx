@@ -3,9 +3,11 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { get, post } from "../api";
 import { DialogButton } from "../components/dialog-button";
+import { applyEdits, EditConflictError } from "../components/draft";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { useUnsavedChangesWarning } from "../router";
+import { verbatim } from "../translation";
 import type { KvMount } from "./kv";
 import type { StoredSecret } from "./secrets-api";
 
@@ -30,27 +32,48 @@ export function EditMetadataButton(props: Props): JSX.Element {
 
 type Row = [name: string, value: string];
 
-/** Edits a secret's custom metadata, preserving keys that others added in the meantime. */
+type Notes = StoredSecret["notes"];
+
+const toRows = (notes: Notes): Row[] => [...Object.entries(notes).filter(([key]) => key !== EXPIRES_KEY), ["", ""]];
+
+/**
+ * Edits a secret's custom metadata, and saves only the edited keys. The rows cannot be a `useDraft`, because their
+ * names are edited too.
+ */
 function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: () => void }): JSX.Element {
-  const { [EXPIRES_KEY]: savedExpiry = "", ...others } = notes;
-  const [expires, setExpires] = useState(savedExpiry.slice(0, 10));
-  const [initialRows] = useState((): Row[] => [...Object.entries(others), ["", ""]]);
-  const [rows, setRows] = useState(initialRows);
-  useUnsavedChangesWarning(rows !== initialRows || expires !== savedExpiry.slice(0, 10));
+  const [base, setBase] = useState(notes);
+  const [expires, setExpires] = useState(notes[EXPIRES_KEY] ?? "");
+  const [rows, setRows] = useState(() => toRows(notes));
+  const entered = [...rows.map(([key, value]): Row => [key.trim(), value]), [EXPIRES_KEY, expires] as Row].filter(
+    ([, value]) => value,
+  );
+  const [before, after] = [new Map(Object.entries(base)), new Map(entered)];
+  const edits = [...new Set([...before.keys(), ...after.keys()])]
+    .map((key) => [key, { from: before.get(key), to: after.get(key) }] as const)
+    .filter(([, { from, to }]) => from !== to);
+  useUnsavedChangesWarning(edits.length > 0);
   const updateRow = (index: number, row: Row): void => {
     const updated = rows.map((existing, position) => (position === index ? row : existing));
     setRows(updated.at(-1)?.some(Boolean) ? [...updated, ["", ""]] : updated);
   };
   const save = async (): Promise<void> => {
+    if (after.has("")) throw new Error("Every note needs a name.");
+    const [repeated] = entered.find(([key], index) => entered.findIndex(([other]) => other === key) < index) ?? [];
+    if (repeated) throw new Error(`The name ${verbatim(repeated)} is used more than once.`);
     const path = kv.encodedApiPath("metadata", name);
-    const current = (await get<{ custom_metadata: StoredSecret["notes"] | null }>(path)).custom_metadata ?? {};
-    // Added since the secret was loaded.
-    const addedByOthers = Object.entries(current).filter(([key]) => !Object.hasOwn(notes, key));
-    const date = expires === savedExpiry.slice(0, 10) ? savedExpiry : expires;
-    const custom_metadata = Object.fromEntries(
-      [...addedByOthers, ...rows, [EXPIRES_KEY, date]].filter(([, value]) => value),
-    );
-    await post(path, { custom_metadata });
+    const current = (await get<{ custom_metadata: Notes | null }>(path)).custom_metadata ?? {};
+    const { changes, conflicts } = applyEdits<Partial<Notes>>(current, Object.fromEntries(edits));
+    const merged = { ...current, ...changes }; // A removed key is undefined, which JSON omits.
+    if (conflicts.length) {
+      throw new EditConflictError(() => {
+        const kept = Object.entries({ ...merged, ...Object.fromEntries(conflicts.map((key) => [key, current[key]])) });
+        const shown = Object.fromEntries(kept.filter(([, value]) => value)) as Notes;
+        setBase(current);
+        setRows(toRows(shown));
+        setExpires(shown[EXPIRES_KEY] ?? "");
+      });
+    }
+    if (edits.length) await post(path, { custom_metadata: merged });
     onClose();
     onSaved();
   };
@@ -59,7 +82,7 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
       <Field
         label="Expires"
         type="date"
-        value={expires}
+        value={expires.slice(0, 10)}
         onValueChange={setExpires}
         hint="The date on which this password or key expires in the system that issued it. The dashboard reminds you beforehand."
       />

@@ -23,15 +23,22 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
   const allVersions = kv.versioned && shouldDeleteAllVersions(kv, { deleteMetadata: mayDeleteMetadata }, true);
   const count = names.length === 1 ? "1 secret" : `${names.length} secrets`;
   const undo = async (): Promise<void> => {
-    for (const name of names) await restoreDeletedSecret(kv, name);
-    onChanged();
+    try {
+      for (const name of names) await restoreDeletedSecret(kv, name);
+    } finally {
+      onChanged();
+    }
   };
   const deleteSelected = async (): Promise<void> => {
+    let deletedCount = 0;
     try {
-      for (const name of names) await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
+      for (const name of names) {
+        await (allVersions ? deleteAllVersions : deleteLatestVersion)(kv, name);
+        deletedCount++;
+      }
       showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
     } catch (error) {
-      showToast(`Some secrets could not be deleted: ${errorText(error as Error)}`);
+      showToast(`${names.length - deletedCount} of ${count} could not be deleted: ${errorText(error as Error)}`);
       reloadIfForbidden(error);
     }
     onChanged();

@@ -12,7 +12,7 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showErrorToast, showToast } from "../components/toast";
 import { verbatim } from "../translation";
-import { parseDotenv, renderDotenv } from "./dotenv";
+import { parseDotenv, renderDotenv, toVariableNames } from "./dotenv";
 import { otherFormatAdvice } from "./import-formats";
 
 /** Read a file in UTF-8, or in UTF-16 with a byte order mark. Throws instead of guessing, which could alter a value. */
@@ -47,23 +47,21 @@ export function ImportDotenvDialog({ onImport, onClose }: ImportProps): JSX.Elem
   const importVariables = async (form: FormData): Promise<void> => {
     const file = form.get("file") as File;
     if (file.name && pastedText) throw new Error("Choose a file or paste its text, but not both.");
-    let message = "Variables added. Select Save to store them.";
+    const warnings: string[] = [];
+    const warn = (warning: string): void => void warnings.push(verbatim(warning));
     const text = file.name ? await readText(file) : pastedText;
     const advice = otherFormatAdvice(text, file.name);
     if (advice) throw new Error(advice);
     const skippedNames: string[] = [];
     const variables = withVerbatimErrors(() =>
-      parseDotenv(
-        text,
-        (warning) => {
-          message = `${verbatim(warning)} Check the values before you select Save.`;
-        },
-        skipUnresolved ? (name) => skippedNames.push(name) : undefined,
-      ),
+      parseDotenv(text, warn, skipUnresolved ? (name) => skippedNames.push(name) : undefined, warn),
     );
     if (!variables.size) throw new Error("No variables were found.");
     onImport(variables);
     onClose();
+    const message = warnings.length
+      ? `${warnings.join(" ")} Check the values before you select Save.`
+      : "Variables added. Select Save to store them.";
     showToast(skippedNames.length ? `Skipped ${verbatim(skippedNames.join(", "))}. ${message}` : message);
   };
   return (
@@ -87,15 +85,22 @@ export function ExportDotenvButton({ name, data }: { name: string; data: Data })
   const download = async (): Promise<void> => {
     const keys = Object.keys(data).sort();
     const converted = keys.filter((key) => typeof data[key] !== "string");
+    const names = toVariableNames(keys);
+    const renamed = keys.flatMap((key, index) => (key === names[index] ? [] : [`${key} as ${names[index]}`]));
+    const notes = renamed.length ? [`Exported ${verbatim(renamed.join(", "))}.`] : [];
     const text = withVerbatimErrors(() =>
       renderDotenv(
-        keys.map((key) => [key, converted.includes(key) ? JSON.stringify(data[key]) : String(data[key])]),
-        (warning) => showToast(verbatim(warning)),
+        keys.map((key, index) => [
+          names[index] ?? key,
+          converted.includes(key) ? JSON.stringify(data[key]) : String(data[key]),
+        ]),
+        (warning) => notes.push(verbatim(warning)),
       ),
     );
     saveFile(new File([text], `${name}.env`, { type: "application/octet-stream" }));
     if (converted.length)
-      showToast(`These values are not strings, and were exported as JSON text: ${verbatim(converted.join(", "))}`);
+      notes.push(`These values are not strings, and were exported as JSON text: ${verbatim(converted.join(", "))}`);
+    if (notes.length) showToast(notes.join(" "));
   };
   return <Button label="Export .env" icon={FileDown} onClick={() => void download().catch(showErrorToast)} />;
 }

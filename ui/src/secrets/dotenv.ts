@@ -49,6 +49,7 @@ class Parser {
   private expandedCharacters = 0;
   private readonly variables = new Map<string, string | null>(); // null for a skipped variable
   readonly namesWithComment: string[] = [];
+  readonly expandedNames = new Set<string>();
 
   constructor(
     private readonly text: string,
@@ -91,7 +92,7 @@ class Parser {
     const quotedPattern = QUOTED[this.text.charAt(this.position)];
     let value: string | null = null;
     try {
-      value = quotedPattern ? this.readQuoted(quotedPattern) : this.readUnquoted(name, Boolean(space));
+      value = quotedPattern ? this.readQuoted(name, quotedPattern) : this.readUnquoted(name, Boolean(space));
     } catch (error) {
       if (!(error instanceof UnresolvedError && this.onSkip)) throw error;
       this.onSkip(name);
@@ -107,10 +108,12 @@ class Parser {
     if ((followsSpace && value.startsWith("#")) || value.includes("\t#")) this.namesWithComment.push(name);
     if (value.includes("\r"))
       throw new Error("the line contains a carriage return. Save the file with LF or CRLF line endings.");
-    return this.expand(value);
+    const expanded = this.expand(value);
+    if (expanded !== value) this.expandedNames.add(name);
+    return expanded;
   }
 
-  private readQuoted(pattern: RegExp): string {
+  private readQuoted(name: string, pattern: RegExp): string {
     const [quoted, content = ""] = this.read(pattern) ?? [];
     if (quoted === undefined) {
       this.position = this.text.length;
@@ -118,7 +121,10 @@ class Parser {
     }
     if (!/^\p{White_Space}*(#|$)/u.test(this.readRestOfLine()))
       throw new Error("text follows the closing quote. Write a quote inside the value with a backslash.");
-    return quoted.startsWith("'") ? content.replaceAll("\\'", "'") : this.expand(content.replace(ESCAPE, unescape));
+    if (quoted.startsWith("'")) return content.replaceAll("\\'", "'");
+    const expanded = this.expand(content.replace(ESCAPE, unescape));
+    if (content.replace(ESCAPE, " ").search(REFERENCE) >= 0) this.expandedNames.add(name); // \$ is deliberate
+    return expanded;
   }
 
   /** Replace `$$` and the references to earlier variables. Throws for any other reference. */
@@ -142,12 +148,13 @@ class Parser {
 /**
  * Return the variables in a .env file. Throws with one line of text for each ambiguous line, without its value. `warn`
  * is called once if some values include text that other tools read as a comment. With `onSkip`, a variable with an
- * unresolved reference is reported there and omitted.
+ * unresolved reference is reported there and omitted. `warnOfExpansion` is called once if a $ has changed some values.
  */
 export function parseDotenv(
   text: string,
   warn?: (warning: string) => void,
   onSkip?: (name: string) => void,
+  warnOfExpansion?: (warning: string) => void,
 ): Map<string, string> {
   const endsLinesWithCr = !text.trim().includes("\n") && withoutQuotedValues(text.trim()).includes("\r");
   const parser = new Parser((endsLinesWithCr ? text.replaceAll("\r", "\n") : text).replace(/^\ufeff/, ""), onSkip);
@@ -157,7 +164,22 @@ export function parseDotenv(
     warn?.(
       `As in Docker Compose, # and the text after it are part of the value of ${names}. A shell reads a comment there.`,
     );
+  if (parser.expandedNames.size)
+    warnOfExpansion?.(
+      `As in Docker Compose, $$ becomes $ and $NAME is replaced in ${[...parser.expandedNames].join(", ")}. To keep a value as it is written, put it in single quotes.`,
+    );
   return variables;
+}
+
+/** Return a variable name for each key, with _ for what a name cannot contain. A key stays if that name is taken. */
+export function toVariableNames(keys: string[]): string[] {
+  const taken = new Set(keys);
+  return keys.map((key) => {
+    const name = key.match(new RegExp(NAME, "gu"))?.join("_") ?? key;
+    if (taken.has(name)) return key;
+    taken.add(name);
+    return name;
+  });
 }
 
 /** Quote a value in the simplest way that preserves it. */

@@ -32,9 +32,9 @@ function valueHint({ key, text, masked, replacedText }: EditorRow): string | und
   return undefined;
 }
 
-/** A name or a masked value looks like a field with one line, in which Enter submits the form. */
+/** A name, a masked value and its replacement look like fields with one line, in which Enter submits the form. */
 function submitOnEnter(event: KeyboardEvent): void {
-  if (event.key !== "Enter" || event.isComposing) return;
+  if (event.key !== "Enter" || event.isComposing || event.shiftKey) return;
   event.preventDefault();
   (event.target as HTMLTextAreaElement).form?.requestSubmit();
 }
@@ -74,7 +74,7 @@ export function EditorRowFields({
         title={masked ? "This value is hidden. Type to replace it, or show it to edit it." : undefined}
         hint={valueHint(row)}
         autofocus={autofocus}
-        onKeyDown={masked ? submitOnEnter : undefined}
+        onKeyDown={masked || (row.replacedText && !text.includes("\n")) ? submitOnEnter : undefined}
         onValueChange={(text) => onChange(withTypedText(row, text))}
       />
       <span class="buttons">

@@ -52,7 +52,7 @@ interface Props {
 export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, onDone, onCancel }: Props): JSX.Element {
   const [base, setBase] = useState<Pick<StoredSecret, "data" | "latestVersion">>(latest);
   const before = base.data ?? {};
-  const hasConflict = base !== latest;
+  const [hasConflict, setHasConflict] = useState(false);
   const [initialRows] = useState(() => (secret.data ? dataToRows(secret.data) : SUGGESTED_ROWS));
   const [rows, setRows] = useState(initialRows);
   const [json, setJson] = useState<string | null>(null);
@@ -102,7 +102,13 @@ export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, on
         "Someone else has added a number that your browser would round. Use the CLI to edit this secret.",
       );
     }
+    if (conflicting && base.data && !conflicting.data) {
+      throw new Error(
+        "This secret was moved or deleted while you were editing it, so nothing was saved. Copy your changes before you leave.",
+      );
+    }
     if (conflicting) {
+      setHasConflict(true);
       const merged = conflicting.data ? mergeChanges(before, data, conflicting.data) : data;
       setBase(conflicting);
       setRows(dataToRows(merged));

@@ -1,9 +1,10 @@
 import { Star } from "lucide-preact";
 import type { JSX } from "preact";
 import { Button } from "../components/button";
+import { showErrorToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { verbatim } from "../translation";
-import { listFavourites, setFavourite } from "./favourites";
+import { listStoredFavourites, setFavourite } from "./favourites";
 
 interface Props {
   /** The secret's path, including its mount. */
@@ -13,7 +14,7 @@ interface Props {
 
 /** Renders a star that toggles whether a secret is among the favourites on the dashboard. */
 export function FavouriteButton({ path, onChanged }: Props): JSX.Element | null {
-  const query = useQuery(listFavourites, [path]);
+  const query = useQuery(listStoredFavourites, []);
   if (!query.value) return null;
   const isFavourite = query.value.includes(path);
   const name = verbatim(path.split("/").pop() ?? "");
@@ -29,7 +30,7 @@ export function FavouriteButton({ path, onChanged }: Props): JSX.Element | null 
       iconOnly
       kind="bare"
       data-on={isFavourite || undefined}
-      onClick={() => void toggle()}
+      onClick={() => void toggle().catch(showErrorToast)}
     />
   );
 }

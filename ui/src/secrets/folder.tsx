@@ -1,6 +1,6 @@
 import { ChevronRight, Folder as FolderIcon, ListChecks, Trash2, X } from "lucide-preact";
 import type { JSX } from "preact";
-import { useMemo, useState } from "preact/hooks";
+import { useMemo, useRef, useState } from "preact/hooks";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Breadcrumbs } from "../components/breadcrumbs";
@@ -22,6 +22,7 @@ import { MoveButton } from "./move";
 import { SecretSearch } from "./search";
 import { SecretNameForm } from "./secret-name";
 import { useSecretSummaries } from "./secret-summaries";
+import { useReloadOn } from "./use-reload-on";
 
 interface Props {
   kv: KvMount;
@@ -48,25 +49,28 @@ function folderBreadcrumbs(kv: KvMount, folder: string): [string, string][] {
 
 /** Renders a folder's listing, with search and the actions on the folder. */
 export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Props): JSX.Element {
-  const query = useQuery(() => listFolder(kv, folder), [reloadCount]);
+  const query = useQuery(() => listFolder(kv, folder), [kv, folder]);
+  useReloadOn(reloadCount, query.reload);
   const names = query.value?.names;
   const may = useQuery(async () => {
-    const [deleted, restore, metadata, data] = [
+    const [deleted, deletedHere, restore, metadata, data] = [
       kv.apiPath("deleted", ""),
+      kv.apiPath("deleted", folder),
       kv.apiPath("restore", `${folder}x`),
       kv.apiPath("metadata", `${folder}x`),
       kv.apiPath("data", `${folder}x`),
     ];
-    const can = await fetchCapabilities(deleted, restore, metadata, data);
+    const can = await fetchCapabilities(...new Set([deleted, deletedHere, restore, metadata, data]));
     return {
       deleteMetadata: can(metadata, "delete"),
       restoreAny: can(restore, "update") && can(data, "create"),
       remove: can(metadata, "delete") || can(data, "delete"),
-      restore: !folder && kv.retentionSeconds > 0 && can(deleted, "list"),
+      // A folder has its own link only for a user who cannot use that of the mount.
+      restore: kv.retentionSeconds > 0 && can(deletedHere, "list") && !(folder && can(deleted, "list")),
       create: can(data, "create"),
       read: can(data, "read"),
     };
-  }, []).value;
+  }, [kv, folder]).value;
   const [selected, setSelected] = useState<string[] | null>(null);
   const title = (folder || kv.path).split("/").at(-2) ?? "";
   return (
@@ -86,7 +90,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
         {may?.restore ? (
           <a
             class="button bare icon-only"
-            href={routeHref("deleted", kv.path)}
+            href={routeHref("deleted", kv.path + folder)}
             aria-label="Deleted secrets"
             title="Deleted secrets"
           >
@@ -114,7 +118,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
               {selected ? (
                 <DeleteSelectedButton
                   kv={kv}
-                  names={selected.map((name) => folder + name)}
+                  names={selected.filter((name) => names.includes(name)).map((name) => folder + name)}
                   mayDeleteMetadata={may?.deleteMetadata ?? false}
                   mayRestore={may?.restoreAny ?? false}
                   onChanged={() => {
@@ -138,6 +142,7 @@ export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Prop
               />
               {listError ? (
                 <Collapsible label="Open a secret by name">
+                  <p class="quiet">You cannot list this folder, so it may have more secrets than those above.</p>
                   <SecretNameForm locations={[{ kv, folder }]} submitLabel="Open" />
                 </Collapsible>
               ) : null}
@@ -187,14 +192,20 @@ function FolderEntries({ kv, folder, names, current, selected, onSelect }: Folde
     const checked = new Set(names.filter(isSecretName).slice(0, MAX_CAPABILITY_CHECKS));
     const may = await fetchCapabilities(...[...checked].map(path));
     return { has: (name: string) => !checked.has(name) || may(path(name), "read") };
-  }, [names]).value;
+  }, [kv, folder, names]).value;
+  // On a phone, the open secret hides the list. When the secret closes, a new list starts at its row.
+  const place = useRef({ name: "", isOpen: false, closeCount: 0 });
+  if (current !== folder) place.current = { ...place.current, name: current.slice(folder.length), isOpen: true };
+  else if (place.current.isOpen)
+    place.current = { ...place.current, isOpen: false, closeCount: place.current.closeCount + 1 };
   const [summaryOf, loadSummaries] = useSecretSummaries(kv, folder, names);
   const sorted = useMemo(() => [...names].sort(compareFoldersFirst), [names]);
   return (
     <VirtualList
+      key={place.current.closeCount}
       label="Secrets"
       items={sorted}
-      initialIndex={sorted.indexOf(current.slice(folder.length))}
+      initialIndex={sorted.indexOf(place.current.name)}
       onRangeRendered={(first, last) => loadSummaries(sorted.slice(first, last))}
     >
       {(name, attributes) => {

@@ -1,7 +1,7 @@
 import { CopyPlus, FolderInput } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest } from "../api";
+import { ALL_WARNINGS, apiRequest, listKeys, nullIfDenied, post } from "../api";
 import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
@@ -9,7 +9,7 @@ import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { WarningList } from "../components/warning-list";
 import { navigate } from "../router";
-import { serverText, verbatim } from "../translation";
+import { verbatim } from "../translation";
 import { findWritableLocations, formatLocation } from "./accessible-paths";
 import { AffectedProjects } from "./affected-projects";
 import { moveFavourites } from "./favourites";
@@ -33,7 +33,7 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
   const suggested = useQuery(async () => {
     const [location] = mayCreate ? [] : await findWritableLocations((await listKvMounts()).map(toKvMount));
     return mayCreate ? sourcePath : location && `${formatLocation(location)}/${name}`;
-  }, [mayCreate]).value;
+  }, [mayCreate, sourcePath, name]).value;
   if (!suggested) return null;
   const isFolder = path.endsWith("/");
   const actionLabel = !mayRemove ? "Copy" : mayCreate ? "Move, rename or copy" : "Move or copy";
@@ -51,6 +51,13 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
   );
 }
 
+/** Check whether a folder is known to have no secrets. `path` includes the mount. */
+async function isEmptyFolder(path: string): Promise<boolean> {
+  const kv = (await listKvMounts()).map(toKvMount).find((mount) => path.startsWith(mount.path));
+  const names = kv && (await nullIfDenied(listKeys(kv.encodedApiPath("metadata", path.slice(kv.path.length)))));
+  return names?.length === 0;
+}
+
 interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
   suggested: string;
   mayMove: boolean;
@@ -59,45 +66,45 @@ interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
 
 /**
  * Asks for the destination, moves or copies the secret or folder, and navigates there. A move that changes someone's
- * access must be confirmed, and every move can be undone.
+ * access must be confirmed, and a move can be undone unless it merges two folders.
  */
 function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProps): JSX.Element {
   const isFolder = path.endsWith("/");
-  const sourcePath = path.replace(/\/$/, "");
   const [input, setInput] = useState(suggested);
   const [preview, setPreview] = useState<{ destination: string; warnings: string[] } | null>(null);
-  /** Return the destination path. A secret keeps its name if the input ends in a slash. */
+  /**
+   * Return the destination path. A secret keeps its name if the input ends in a slash. A folder's paths end in a slash,
+   * because the server would otherwise take a secret of the same name.
+   */
   const to = (): string => {
     const trimmed = input.trim().replace(/^\/+/, "");
-    return isFolder ? trimmed.replace(/\/+$/, "") : trimmed.replace(/\/$/, `/${sourcePath.split("/").pop()}`);
+    return isFolder ? trimmed.replace(/\/*$/, "/") : trimmed.replace(/\/$/, `/${path.split("/").pop()}`);
   };
   const shownWarnings = preview?.destination === to() ? preview.warnings : [];
   const openDestination = (destination: string): void => {
     onClose();
-    navigate("secrets", isFolder ? `${destination}/` : destination);
+    navigate("secrets", destination);
     onChanged();
   };
-  const move = async (from: string, to: string): Promise<string[]> => {
-    const { warnings } = await apiRequest("POST", "sys/move", { from, to });
+  const move = async (from: string, to: string): Promise<void> => {
+    await post("sys/move", { from, to });
     await moveFavourites(from, to);
     openDestination(to);
-    return warnings;
   };
   const copy = async (): Promise<void> => {
-    const { warnings } = await apiRequest("POST", "sys/copy", { from: sourcePath, to: to() });
-    showToast([`Copied to ${verbatim(to())}.`, ...warnings.map(serverText)].join(" "));
+    await post("sys/copy", { from: path, to: to() });
+    showToast(`Copied to ${verbatim(to())}.`);
     openDestination(to());
   };
   const moveWithUndo = async (): Promise<void> => {
     const destination = to();
-    if (!shownWarnings.length) {
-      const { warnings } = await apiRequest("POST", "sys/move", { from: sourcePath, to: destination, dry_run: true });
-      if (warnings.length) return setPreview({ destination, warnings });
-    }
-    const warnings = await move(sourcePath, destination);
-    showToast([`Moved to ${verbatim(destination)}.`, ...warnings.map(serverText)].join(" "), () =>
-      move(destination, sourcePath),
-    );
+    const dryRun = { from: path, to: destination, dry_run: true };
+    const { warnings } = await apiRequest("POST", "sys/move", dryRun, { hiddenWarnings: ALL_WARNINGS });
+    if (warnings.some((warning) => !shownWarnings.includes(warning))) return setPreview({ destination, warnings });
+    // Moving a folder back would take along the secrets that the destination already had.
+    const canUndo = !isFolder || (await isEmptyFolder(destination));
+    await move(path, destination);
+    showToast(`Moved to ${verbatim(destination)}.`, canUndo ? () => move(destination, path) : undefined);
   };
   return (
     <Form

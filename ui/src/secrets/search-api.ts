@@ -37,6 +37,10 @@ export function exactMatchesFirst(hits: SearchHit[], text: string): SearchHit[] 
   return [...hits.filter(isExactMatch), ...hits.filter((hit) => !isExactMatch(hit))];
 }
 
+/** Check whether a search has reached its limit, so that more secrets may match. */
+export const isAtLimit = (hits: SearchHit[], data = false): boolean =>
+  hits.length >= (data ? MAX_DATA_SEARCH_RESULTS : MAX_SEARCH_RESULTS);
+
 /**
  * Check whether the hits for `previousWords` include all hits for `newWords`: they were not truncated, and the new
  * query only narrows the old one. In a `data` search, a hit without data must also still match by name or metadata.
@@ -47,7 +51,7 @@ export const canReuseResults = (
   newWords: string[],
   data = false,
 ): boolean =>
-  hits.length < (data ? MAX_DATA_SEARCH_RESULTS : MAX_SEARCH_RESULTS) &&
+  !isAtLimit(hits, data) &&
   previousWords.every((word) => newWords.some((newWord) => newWord.includes(word))) &&
   (!data || hits.every((hit) => hit.data || matchesAllWords(hit, newWords)));
 

@@ -10,8 +10,8 @@ import { verbatim } from "../translation";
 import {
   canReuseResults,
   exactMatchesFirst,
+  isAtLimit,
   matchesAllWords,
-  MAX_SEARCH_RESULTS,
   type SearchHit,
   searchSecrets,
 } from "./search-api";
@@ -26,6 +26,13 @@ interface Props {
   children: ComponentChildren;
 }
 
+/** The history entry keeps the search from which the user has opened a result, so that Back returns to it. */
+interface SavedSearch {
+  secretSearch?: string;
+}
+
+const saveSearch = (secretSearch: string): void => history.replaceState({ ...history.state, secretSearch }, "");
+
 const isFormField = (target: EventTarget | null): boolean =>
   target instanceof Element && target.matches("input, textarea, select");
 
@@ -33,7 +40,7 @@ const isFormField = (target: EventTarget | null): boolean =>
  * Renders a search field and its results. The / key focuses it, Enter opens the first hit, and Down moves to the list.
  */
 export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Search", children }: Props): JSX.Element {
-  const [text, setText] = useState("");
+  const [text, setText] = useState(() => (history.state as SavedSearch | null)?.secretSearch ?? "");
   /** Set if Enter was pressed before any results arrived. */
   const [openFirstHit, setOpenFirstHit] = useState(false);
   const inputRef = useRef<HTMLInputElement>(null);
@@ -47,6 +54,9 @@ export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Sear
     return () => removeEventListener("keydown", handleShortcut);
   }, []);
   const words = text.toLowerCase().split(/\s+/).filter(Boolean);
+  useEffect(() => {
+    if (!text && (history.state as SavedSearch | null)?.secretSearch) saveSearch("");
+  }, [text]);
   const handleKeyDown = (event: JSX.TargetedKeyboardEvent<HTMLInputElement>): void => {
     if (event.key === "Escape") setText("");
     if (event.key !== "ArrowDown" && !(event.key === "Enter" && words.length)) return;
@@ -54,12 +64,13 @@ export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Sear
     const inputBottom = event.currentTarget.getBoundingClientRect().bottom; // rows above this are scrolled out of view
     const rows = event.currentTarget.closest(".finder")?.querySelectorAll<HTMLElement>(".list a") ?? [];
     const first = Array.from(rows).find((row) => row.getBoundingClientRect().top >= inputBottom);
+    saveSearch(text);
     if (event.key === "Enter" && !first) setOpenFirstHit(true);
     else if (event.key === "Enter") first?.click();
     else first?.focus();
   };
   return (
-    <div class="finder">
+    <div class="finder" onClickCapture={() => saveSearch(text)}>
       <div class="search">
         <SearchIcon />
         <input
@@ -94,30 +105,36 @@ const MIN_DATA_QUERY_LENGTH = 3;
 interface SearchState {
   /** Undefined until the first response. */
   hits?: SearchHit[];
-  /** Whether `hits` includes everything that matches the current text. */
+  /** Whether no further search is needed for the current text. */
   isComplete: boolean;
+  /** Whether the server has cut off the hits. */
+  isCutOff: boolean;
   error?: Error;
 }
 
 /** Search for `text`, debounced, unless earlier results already cover it. The caller must filter the hits. */
 function useSearch(text: string, folder: string, searchData: boolean): SearchState {
   const [query, setQuery] = useState("");
-  const { value, error } = useQuery(
+  const {
+    previous,
+    value = previous,
+    error,
+  } = useQuery(
     async () => (query ? { query, hits: await searchSecrets({ query, folder, data: searchData }) } : null),
-    [query],
+    [query, folder, searchData],
   );
   const isComplete =
     (searchData && text.length < MIN_DATA_QUERY_LENGTH) ||
     (!!value &&
       (value.query === text || canReuseResults(value.hits, value.query.split(" "), text.split(" "), searchData)));
   const isFetching = query !== (value?.query ?? "") && !error;
+  const delayMs = searchData ? DEBOUNCE_MS.data : value ? DEBOUNCE_MS.further : DEBOUNCE_MS.first;
   useEffect(() => {
     if (isComplete || isFetching) return; // the pending response often covers the longer query too
-    const delayMs = searchData ? DEBOUNCE_MS.data : value ? DEBOUNCE_MS.further : DEBOUNCE_MS.first;
     const timer = setTimeout(() => setQuery(text), delayMs);
     return () => clearTimeout(timer);
-  }, [text, isComplete, isFetching]);
-  return { hits: value?.hits, isComplete, error };
+  }, [text, isComplete, isFetching, delayMs]);
+  return { hits: value?.hits, isComplete, isCutOff: !!value && isAtLimit(value.hits, searchData), error };
 }
 
 /** Lists the secrets whose path, metadata, username or URL contains all `words`. */
@@ -143,11 +160,17 @@ function SearchResults({
   }, [openFirstHit, firstPath]);
   const error = byName.error ?? byData.error;
   const count = hits.length === 1 ? "1 secret" : `${hits.length} secrets`;
+  const countNote = error
+    ? ", and there may be more"
+    : !byName.isComplete || !byData.isComplete
+      ? ", searching for more…"
+      : byName.isCutOff || byData.isCutOff
+        ? ", and there may be more. Add a word to narrow the search."
+        : "";
   return (
     <>
       <p class="quiet count" role="status">
-        {hits.length < MAX_SEARCH_RESULTS ? count : `First ${count}`}
-        {error || (byName.isComplete && byData.isComplete) ? "" : ", searching for more…"}
+        {error && !hits.length ? "" : count + countNote}
       </p>
       <ErrorMessage error={error} />
       <VirtualList label="Search results" items={hits}>

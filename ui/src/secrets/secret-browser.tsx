@@ -1,7 +1,7 @@
 import { KeyRound } from "lucide-preact";
 import type { JSX } from "preact";
 import { useCallback, useState } from "preact/hooks";
-import { nullOnClientError } from "../api";
+import { nullOnStatus } from "../api";
 import { EmptyState } from "../components/empty-state";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
@@ -16,17 +16,21 @@ import { SecretDetail } from "./secret-detail";
 export function SecretBrowser({ path }: { path: string }): JSX.Element {
   const [reloadCount, setReloadCount] = useState(0);
   const reloadFolder = useCallback(() => setReloadCount((count) => count + 1), []);
+  const [detailReloadCount, setDetailReloadCount] = useState(0);
+  const reloadBoth = (): void => {
+    reloadFolder();
+    setDetailReloadCount((count) => count + 1);
+  };
   const folderPath = path.replace(/[^/]*$/, "") || path;
   const mount = useQuery(async () => {
-    const resolved = await nullOnClientError(fetchMountForPath(folderPath));
+    const resolved = await nullOnStatus(fetchMountForPath(folderPath), 400, 403, 404);
     if (!resolved) await endSessionIfTokenInvalid();
     if (!resolved) throw new Error("This mount does not exist, or you do not have permission to use it.");
-    return { kv: toKvMount(resolved), folderPath };
+    return toKvMount(resolved);
   }, [folderPath]);
-  const isStale = mount.value && mount.value.folderPath !== folderPath; // the mount of the new path is still loading
   return (
-    <QueryResult query={isStale ? { reload: mount.reload } : mount}>
-      {({ kv }) => {
+    <QueryResult query={mount}>
+      {(kv) => {
         const name = path.slice(kv.path.length);
         const folder = name.replace(/[^/]*$/, "");
         const hasOpenSecret = name !== folder;
@@ -39,12 +43,12 @@ export function SecretBrowser({ path }: { path: string }): JSX.Element {
                 folder={folder}
                 current={name}
                 reloadCount={reloadCount}
-                onChanged={reloadFolder}
+                onChanged={reloadBoth}
               />
             </div>
             <div class="detail" id={hasOpenSecret ? DETAIL_PANE_ID : undefined} tabIndex={-1}>
               {hasOpenSecret ? (
-                <SecretDetail key={name} kv={kv} name={name} onChanged={reloadFolder} />
+                <SecretDetail key={name} kv={kv} name={name} reloadCount={detailReloadCount} onChanged={reloadFolder} />
               ) : (
                 <EmptyState icon={KeyRound} title="Select a secret" text="Its values will appear here." />
               )}

@@ -22,12 +22,15 @@ import { MoveButton } from "./move";
 import { SecretReaders } from "./readers";
 import { readSecret, type StoredSecret } from "./secrets-api";
 import { useStartAtTop } from "./start-at-top";
+import { useReloadOn } from "./use-reload-on";
 import { SecretValues } from "./values";
 import { describeWrite, VersionHistory } from "./versions";
 
 interface Props {
   kv: KvMount;
   name: string;
+  /** Change it to reload the secret. */
+  reloadCount: number;
   /** Called when the folder listing needs reloading. */
   onChanged: () => void;
 }
@@ -39,7 +42,7 @@ function describeVersion({ versions, version, latestVersion }: StoredSecret): st
 }
 
 /** Shows a secret's values, versions and actions. Opens the editor for a new secret or one that is write-only. */
-export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
+export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.Element {
   const [version, setVersion] = useState(0);
   /** Null unless editing. Otherwise the key to generate a new password for, or "". */
   const [editing, setEditing] = useState<string | null>(null);
@@ -50,7 +53,8 @@ export function SecretDetail({ kv, name, onChanged }: Props): JSX.Element {
   const query = useQuery(async () => {
     const secret = await readSecret(kv, name, version);
     return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
-  }, [version]);
+  }, [kv, name, version]);
+  useReloadOn(reloadCount, query.reload);
   const closeEditor = (): void => {
     setEditing(null);
     setRestoring(null);

@@ -36,6 +36,8 @@ export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.
       <Field
         label="Name"
         required
+        pattern=".*[^\s\/].*"
+        title="Enter a name, such as wifi."
         autofocus={Boolean(onClose)}
         value={name}
         onValueChange={setName}

@@ -1,7 +1,7 @@
 // Loads metadata for the visible rows of a folder listing.
 
 import { useMemo, useRef, useState } from "preact/hooks";
-import { listWithInfo, nullOnClientError } from "../api";
+import { listWithInfo } from "../api";
 import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
 import { EXPIRES_KEY } from "./custom-metadata";
 import type { KvMount } from "./kv";
@@ -53,8 +53,9 @@ export function useSecretSummaries(
       requested.current.pages.add(page);
       const afterParam = page ? `&after=${encodeURIComponent(names[page * PAGE_SIZE - 1] ?? "")}` : "";
       const query = `list=true&limit=${PAGE_SIZE}${afterParam}`;
-      void nullOnClientError(listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query)).then(
-        (result) => setMetadataByName((previous) => ({ ...previous, ...result?.key_info })),
+      listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query).then(
+        (result) => setMetadataByName((previous) => ({ ...previous, ...result.key_info })),
+        () => {}, // A row without a summary claims nothing.
       );
     }
   };

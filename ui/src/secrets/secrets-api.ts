@@ -2,10 +2,11 @@ import {
   ApiError,
   apiRequest,
   type ApiResponse,
+  create,
   type Data,
   get,
   hasStatus,
-  nullOnClientError,
+  nullOnStatus,
   post,
   remove,
 } from "../api";
@@ -45,7 +46,7 @@ export interface Version {
 export const isDeleted = (version?: Version): boolean =>
   Boolean(version?.destroyed || (version?.deletion_time && new Date(version.deletion_time) < new Date()));
 
-interface Metadata {
+export interface Metadata {
   current_version: number;
   versions: Record<string, Version>;
   custom_metadata: Record<string, string> | null;
@@ -124,7 +125,7 @@ export async function readSecret(kv: KvMount, name: string, version: number): Pr
     },
   };
   if (kv.versioned) {
-    const secretMetadata = await nullOnClientError(get<Metadata>(kv.encodedApiPath("metadata", name)));
+    const secretMetadata = await nullOnStatus(get<Metadata>(kv.encodedApiPath("metadata", name)), 403, 404);
     if (secretMetadata) {
       const { current_version: latestVersion, versions, custom_metadata: notes } = secretMetadata;
       Object.assign(secret, { latestVersion, version: version || latestVersion, versions, notes: notes ?? {} });
@@ -151,8 +152,10 @@ export async function readSecret(kv: KvMount, name: string, version: number): Pr
     const deletedVersion = (error.data.metadata as { version: number } | undefined)?.version ?? 0;
     if (deletedVersion) secret.may.write = secret.may.replace;
     if (!deletedVersion && kv.retentionSeconds && can(path("deleted"), "read")) {
-      const deletedSecret = await nullOnClientError(
+      const deletedSecret = await nullOnStatus(
         get<{ restorable_until: string }>(kv.encodedApiPath("deleted", name)),
+        403,
+        404,
       );
       secret.restorableUntil = deletedSecret?.restorable_until ?? "";
     }
@@ -161,6 +164,19 @@ export async function readSecret(kv: KvMount, name: string, version: number): Pr
       version: secret.version || deletedVersion,
       latestVersion: Math.max(secret.latestVersion, deletedVersion),
     };
+  }
+}
+
+/** Write a secret unless it exists, even with a deleted latest version. Returns whether it was written. */
+export async function createSecret(kv: KvMount, name: string, data: Data): Promise<boolean> {
+  const path = kv.encodedApiPath("data", name);
+  try {
+    await (kv.versioned ? post(path, { data, options: { cas: 0 } }) : create(path, data));
+    return true;
+  } catch (error) {
+    if (hasStatus(error, 412) || (hasStatus(error, 400) && /did not match/.test((error as Error).message)))
+      return false;
+    throw error;
   }
 }
 
@@ -186,24 +202,14 @@ export async function writeSecretWithoutReading(
     });
     return null;
   }
-  if (!kv.versioned) {
-    // KV v1 has no check-and-set, and an overwritten secret cannot be restored.
-    if (!replace && may.replace)
-      throw new Error(
-        `A secret named ${verbatim(title)} may already exist. Select the option to overwrite it, or choose a different name.`,
-      );
-    await post(kv.encodedApiPath("data", name), data);
-    return null;
-  }
-  try {
-    await post(kv.encodedApiPath("data", name), { data, options: replace ? {} : { cas: 0 } });
-    return null;
-  } catch (error) {
-    if (!hasStatus(error, 400) || !/did not match/.test((error as Error).message)) throw error;
+  if (replace) {
+    await post(kv.encodedApiPath("data", name), kv.versioned ? { data } : data);
+  } else if (!(await createSecret(kv, name, data))) {
     throw new Error(
       `A secret named ${verbatim(title)} already exists. Select the option to overwrite it, or choose a different name.`,
     );
   }
+  return null;
 }
 
 /** Write a secret if it is unchanged since `base`. Returns null on success, or the current secret on a conflict. */
@@ -214,6 +220,7 @@ export async function writeSecret(
   base: Pick<StoredSecret, "data" | "latestVersion">,
 ): Promise<StoredSecret | null> {
   if (!kv.versioned) {
+    if (!base.data) return (await createSecret(kv, name, data)) ? null : readSecret(kv, name, 0);
     const current = await readSecret(kv, name, 0);
     if (JSON.stringify(current.data) !== JSON.stringify(base.data)) return current;
     await post(kv.encodedApiPath("data", name), data);

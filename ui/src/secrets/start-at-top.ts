@@ -6,5 +6,6 @@ export function useStartAtTop(...deps: unknown[]): void {
   useEffect(() => {
     if (!document.activeElement?.closest("dialog, .entry")) focusContent(); // a field may have taken the focus
     scrollTo(0, 0);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- The effect uses none of them.
   }, deps);
 }

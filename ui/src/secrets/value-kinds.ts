@@ -1,5 +1,8 @@
 // Classifies a secret's values by key and content: sensitive or not, URL, or TOTP key.
 
+import type { Data } from "../api";
+import { formatValue } from "./diff";
+
 /** Keys whose values are shown unmasked. */
 const NON_SENSITIVE_KEY =
   /^((user|login|host|db|database|server)[ _-]?(name)?|e-?mail([ _-]?address)?|ur[il]|web ?site|address|port|region)$/i;
@@ -31,6 +34,30 @@ const keyRank = (name: string): number => {
 /** Return a secret's entries by importance: username, email, password, TOTP, URL, then the rest. */
 export const sortedEntries = <T>(data: Record<string, T>): [string, T][] =>
   Object.entries(data).sort(([a], [b]) => keyRank(a) - keyRank(b));
+
+/** The keys that name a secret's password, from the most to the least certain. */
+const PASSWORD_KEYS = [
+  /^password$/i,
+  /^(pass(wd|phrase)?|pwd?)$/i,
+  /(password|passphrase|passwd|[ _.-]pass)[ _-]?\d*$/i,
+  /(^|[ _.-])(pin|token|secret|(api)?key)$/i,
+];
+/** These may be masked, but are no password. */
+const DESCRIPTIVE_KEY = /^(user|login|e-?mail|ur[il]|web ?site|notes?$)|hint/i;
+
+/** Return the key and value of the password, or else of what comes closest to one. Throws if there are no values. */
+export function primaryEntry(data: Data): [string, string] {
+  const entries = sortedEntries(data).map(([name, value]): [string, string] => [name, formatValue(value)]);
+  const sensitive = entries.filter(([name, value]) => !isNonSensitive(name, value) && !isTotp(name, value));
+  const [first] = [
+    ...PASSWORD_KEYS.flatMap((pattern) => sensitive.filter(([name]) => pattern.test(name.trim()))),
+    ...sensitive.filter(([name]) => !DESCRIPTIVE_KEY.test(name)),
+    ...sensitive,
+    ...entries,
+  ];
+  if (!first) throw new Error("This secret has no values.");
+  return first;
+}
 
 const MAX_KEYS_OF_SHORT_SECRET = 6;
 

@@ -8,6 +8,7 @@ import { ConfirmButton } from "../components/confirm-button";
 import { ErrorMessage } from "../components/error-message";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
+import { isSameValue } from "../components/same-value";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, pluralize } from "../format";
 import { verbatim } from "../translation";
@@ -46,7 +47,7 @@ const newestFirst = ({ versions }: StoredSecret): [number, Version][] =>
  * that a secret whose reads need approval does not get a request for each version.
  */
 async function readVersions(
-  { kv, name, latest }: Props,
+  { kv, name, latest }: Pick<Props, "kv" | "name" | "latest">,
   count: number,
 ): Promise<{ read: ReadVersion[]; error?: Error }> {
   const read: ReadVersion[] = [];
@@ -167,14 +168,17 @@ function VersionRow(props: Props & { number: number; details: Version; read: Rea
 /** Lists a secret's versions, newest first, with their authors and changes. */
 export function VersionHistory(props: Props): JSX.Element | null {
   const [pages, setPages] = useState(1);
+  const { kv, name, latest } = props;
   const query = useQuery(async () => {
     const count = pages * PAGE_SIZE;
-    return { count, ...(await readVersions(props, count)) };
-  }, [props.latest, pages]);
+    return { latest, count, ...(await readVersions({ kv, name, latest }, count)) };
+  }, [kv, name, latest, pages]);
+  // The rows stay while older ones load.
+  const value = query.value ?? (isSameValue(query.previous?.latest, latest) ? query.previous : undefined);
   const versions = newestFirst(props.latest);
   if (!versions.length) return null;
   return (
-    <QueryResult query={query}>
+    <QueryResult query={{ ...query, value }}>
       {({ count, read, error }) => (
         <section class="history" aria-label="Versions">
           <ErrorMessage error={error} />

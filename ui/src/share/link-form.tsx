@@ -17,22 +17,24 @@ const LIFETIMES = [
 interface Props {
   /** Returns the data to share. Throws if there is none. */
   getContent: () => Data;
-
+  /** What the list of sent links calls it. */
+  name: string;
   onCreated?: () => void;
+  onRevoked?: () => void;
   children: ComponentChildren;
 }
 
 /** Renders a form that wraps data in a one-time link, and then shows the link. */
-export function ShareLinkForm({ getContent, onCreated, children }: Props): JSX.Element {
+export function ShareLinkForm({ getContent, name, onCreated, onRevoked, children }: Props): JSX.Element {
   const [lifetime, setLifetime] = useState("24h");
   const [link, setLink] = useState<OneTimeLink | null>(null);
   const create = async (): Promise<void> => {
-    setLink(await createOneTimeLink(getContent(), lifetime));
+    setLink(await createOneTimeLink(getContent(), lifetime, name));
     onCreated?.();
   };
   if (link) {
     return (
-      <OneTimeLinkDetails link={link} effectText="can view the secret">
+      <OneTimeLinkDetails link={link} effectText="can view the secret" onRevoked={onRevoked}>
         <Button label="Share something else" onClick={() => setLink(null)} />
       </OneTimeLinkDetails>
     );

@@ -1,6 +1,6 @@
 // One-time links. The server holds the wrapped secret, and the link carries the wrapping token.
 
-import { apiRequest, type Data, hasStatus, type WrapInfo } from "../api";
+import { apiRequest, type Data, get, hasStatus, nullIfDenied, post, type WrapInfo } from "../api";
 
 /** A one-time link is `#/open/TOKEN/EXPIRY`. */
 export const OPEN_LINK_ROUTE = "open";
@@ -8,20 +8,32 @@ export const OPEN_LINK_ROUTE = "open";
 export const LEGACY_INVITATION_ROUTE = "invited";
 
 export const WRAP_PATH = "sys/wrapping/wrap";
+const SENT_LINKS_PATH = "sys/self/links";
+const MAX_NAME_LENGTH = 256;
 
 /** A wrapping token and its expiry in Unix seconds. */
 export interface OneTimeLink {
   token: string;
   expiresAt: number;
+  /** Set for the sender, if the server has recorded the link. */
+  accessor?: string;
 }
 
 const nowSeconds = (): number => Date.now() / 1000;
 
-/** Wrap `data` in a single-use token that is valid for `wrapTtl`. */
-export async function createOneTimeLink(data: Data, wrapTtl: string): Promise<OneTimeLink> {
+/** Wrap `data` in a single-use token that is valid for `wrapTtl`, and add it to the user's sent links as `name`. */
+export async function createOneTimeLink(data: Data, wrapTtl: string, name: string): Promise<OneTimeLink> {
   const { wrapInfo } = await apiRequest("POST", WRAP_PATH, data, { wrapTtl });
   const { token, ttl } = wrapInfo as WrapInfo;
-  return { token, expiresAt: Math.round(nowSeconds() + ttl) };
+  const link = { token, expiresAt: Math.round(nowSeconds() + ttl) };
+  try {
+    // A user whose policies deny the list can still share.
+    const body = { token, name: [...name].slice(-MAX_NAME_LENGTH).join("") };
+    return { ...link, accessor: (await nullIfDenied(post<SentLink>(SENT_LINKS_PATH, body)))?.accessor };
+  } catch (error) {
+    await unwrapLink(link).catch(() => null); // Nobody has the token, so a failure only leaves it to expire.
+    throw error;
+  }
 }
 
 /** Build a link's URL. The token is in the fragment, which browsers do not send, so it appears in no server log. */
@@ -34,18 +46,30 @@ export function parseOneTimeLink(path: string): OneTimeLink {
   return { token, expiresAt: Number(expiry) };
 }
 
-export type LinkState = "unopened" | "opened" | "expired";
+/** A link is "unknown" if it does not work, and the server has no record of it. */
+export type LinkState = "unopened" | "opened" | "revoked" | "expired" | "unknown";
 
-/** Look up whether a link is unopened, opened or expired, without consuming it. */
-export async function fetchLinkState({ token, expiresAt }: OneTimeLink): Promise<LinkState> {
-  try {
-    await apiRequest("POST", "sys/wrapping/lookup", { token }, { token: "", namespace: "" });
-    return "unopened";
-  } catch (error) {
-    if (!hasStatus(error, 400, 403)) throw error;
-    return expiresAt && expiresAt <= nowSeconds() ? "expired" : "opened";
-  }
+/** Look up what has become of a link, without consuming it. */
+export async function fetchLinkState({ token }: Pick<OneTimeLink, "token">): Promise<LinkState> {
+  const options = { token: "", namespace: "" };
+  return (await apiRequest<{ status: LinkState }>("POST", "sys/links/status", { token }, options)).data.status;
 }
+
+export interface SentLink {
+  accessor: string;
+  name: string;
+  creation_time: string;
+  expire_time: string;
+  status: LinkState;
+}
+
+/** List the user's links, newest first. Null if that is denied. */
+export const listSentLinks = async (): Promise<SentLink[] | null> =>
+  (await nullIfDenied(get<{ links: SentLink[] }>(SENT_LINKS_PATH)))?.links ?? null;
+
+/** Revoke a link if it is still unopened, and return its state. */
+export const revokeSentLink = async (accessor: string): Promise<LinkState> =>
+  (await post<{ status: LinkState }>(`${SENT_LINKS_PATH}/revoke`, { accessor })).status;
 
 /** Unwrap a link's secret, which consumes the link. Returns null if it was already used or has expired. */
 export async function unwrapLink({ token }: OneTimeLink): Promise<Data | null> {

@@ -8,7 +8,6 @@ import { MaskedValue } from "../components/masked-value";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { formatDateTime } from "../format";
 import { useUnsavedChangesWarning } from "../router";
 import { formatValue } from "../secrets/diff";
 import { isNonSensitive, sortedEntries } from "../secrets/value-kinds";
@@ -19,7 +18,7 @@ import { fetchLinkState, parseOneTimeLink, unwrapLink } from "./one-time-link";
 export function OpenLinkPage({ path }: { path: string }): JSX.Element {
   const link = parseOneTimeLink(path);
   const [secret, setSecret] = useState<Data | null>(null);
-  const state = useQuery(() => fetchLinkState(link), [path]);
+  const state = useQuery(() => fetchLinkState(link), [link]);
   const reveal = async (): Promise<void> => {
     const unwrapped = await unwrapLink(link);
     if (unwrapped) setSecret(unwrapped);
@@ -47,11 +46,22 @@ export function OpenLinkPage({ path }: { path: string }): JSX.Element {
                   Someone else may have seen the secret, so it should be changed.
                 </p>
               </>
-            ) : (
+            ) : linkState === "revoked" ? (
+              <>
+                <PageTitle text="This link has been revoked" />
+                <p>It was revoked before anyone opened it. Ask the sender for a new one.</p>
+              </>
+            ) : linkState === "expired" ? (
               <>
                 <PageTitle text="This link has expired" />
+                <p>It expired before anyone opened it. Ask the sender for a new one.</p>
+              </>
+            ) : (
+              <>
+                <PageTitle text="This link does not work" />
                 <p>
-                  The link expired on {formatDateTime(new Date(link.expiresAt * 1000))}. Ask the sender for a new one.
+                  It is incomplete, or no longer valid. Check that you have copied the whole link, or ask the sender for
+                  a new one.
                 </p>
               </>
             )

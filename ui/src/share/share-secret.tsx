@@ -21,8 +21,9 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
   const query = useQuery(async () => {
     const kv = toKvMount(await fetchMountForPath(path));
     const { data } = await readSecretData(kv, path.slice(kv.path.length), 0);
-    return { kv, data: kv.versioned ? (data.data as Data) : data };
-  }, []);
+    if (!kv.versioned) return { kv, data, version: 0 };
+    return { kv, data: data.data as Data, version: (data.metadata as { version: number }).version };
+  }, [path]);
   const kv = query.value?.kv;
   const name = path.split("/").pop() ?? "";
   return (
@@ -35,9 +36,11 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
         {kv ? <GrantAccessButton label="Share with a user or group" kv={kv} path={path.slice(kv.path.length)} /> : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ data }) => (
+        {({ data, version }) => (
           <Card title="One-time link">
+            {version > 1 ? <p>The link has the values of the latest version, which is version {version}.</p> : null}
             <ShareLinkForm
+              name={path}
               getContent={() => {
                 const included = Object.entries(data).filter(([key]) => !excludedKeys.includes(key));
                 if (!included.length) throw new Error("Select at least one value.");
@@ -57,6 +60,9 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
                 />
               ))}
             </ShareLinkForm>
+            <p class="quiet">
+              You can check and revoke your links later under <a href={routeHref("share")}>Sent links</a>.
+            </p>
           </Card>
         )}
       </QueryResult>

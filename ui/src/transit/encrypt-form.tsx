@@ -13,18 +13,26 @@ interface Props {
 }
 
 export function EncryptDecryptForms({ path, mayEncrypt, mayDecrypt }: Props): JSX.Element {
-  const [plaintext, setPlaintext] = useState("");
-  const [ciphertext, setCiphertext] = useState("");
-  const encrypt = async (): Promise<void> =>
-    setCiphertext(
-      (await post<{ ciphertext: string }>(encodePath(path("encrypt")), { plaintext: toBase64(plaintext) })).ciphertext,
-    );
-  const decrypt = async (): Promise<void> =>
-    setPlaintext(
-      fromBase64(
-        (await post<{ plaintext: string }>(encodePath(path("decrypt")), { ciphertext: ciphertext.trim() })).plaintext,
-      ),
-    );
+  // Every edit replaces the pair, and a response applies only to the pair that it was requested for.
+  const [texts, setTexts] = useState({ plaintext: "", ciphertext: "" });
+  const { plaintext, ciphertext } = texts;
+  const setPlaintext = (text: string): void => setTexts({ plaintext: text, ciphertext: "" });
+  const setCiphertext = (text: string): void => setTexts({ plaintext: "", ciphertext: text });
+  const convert = async (input: typeof texts, request: () => Promise<Partial<typeof texts>>): Promise<void> => {
+    setTexts(input);
+    const output = await request();
+    setTexts((current) => (current === input ? { ...input, ...output } : current));
+  };
+  const encrypt = (): Promise<void> =>
+    convert({ plaintext, ciphertext: "" }, async () => {
+      const response = await post<typeof texts>(encodePath(path("encrypt")), { plaintext: toBase64(plaintext) });
+      return { ciphertext: response.ciphertext };
+    });
+  const decrypt = (): Promise<void> =>
+    convert({ plaintext: "", ciphertext }, async () => {
+      const response = await post<typeof texts>(encodePath(path("decrypt")), { ciphertext: ciphertext.trim() });
+      return { plaintext: fromBase64(response.plaintext) };
+    });
   return (
     <div class="sides">
       <Form submitLabel="Encrypt" action={encrypt} hideSubmit={!mayEncrypt}>

@@ -1,43 +1,52 @@
 import { LockKeyhole } from "lucide-preact";
 import type { JSX } from "preact";
-import { encodePath, get } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { EncryptDecryptForms } from "./encrypt-form";
+import { KeySettings } from "./key-settings";
+import { KeyVersions } from "./key-versions";
+import { readKey } from "./keys-api";
 import { SignVerifyForms } from "./sign-form";
 
-interface KeyInfo {
-  type: string;
-  latest_version: number;
-  supports_encryption: boolean;
-  supports_signing: boolean;
+interface Props {
+  mount: string;
+  name: string;
+  onDeleted: () => void;
 }
 
-/** Renders forms for the operations that a transit key supports. */
-export function TransitKeyCard({ mount, name }: { mount: string; name: string }): JSX.Element {
+/** Renders forms for the operations that a transit key supports, and its versions and settings. */
+export function TransitKeyCard({ mount, name, onDeleted }: Props): JSX.Element {
   const path = (action: string): string => `${mount}${action}/${name}`;
+  const keyPath = path("keys");
   const query = useQuery(async () => {
-    const may = await fetchCapabilities(...["encrypt", "decrypt", "sign", "hmac", "verify"].map(path));
-    const info = await get<KeyInfo>(encodePath(path("keys")));
-    return { info, may: (action: string): boolean => may(path(action), "update") };
-  }, []);
+    const operations = ["encrypt", "decrypt", "sign", "hmac", "verify"].map((action) => `${mount}${action}/${name}`);
+    const can = await fetchCapabilities(...operations, keyPath, `${keyPath}/rotate`, `${keyPath}/config`);
+    return { info: await readKey(keyPath), can };
+  }, [mount, name, keyPath]);
   return (
     <QueryResult query={query}>
-      {({ info, may }) => (
-        <Card title={`${info.type}, version ${info.latest_version}`} icon={LockKeyhole}>
-          {info.supports_encryption ? (
-            <EncryptDecryptForms path={path} mayEncrypt={may("encrypt")} mayDecrypt={may("decrypt")} />
-          ) : null}
-          {info.supports_signing ? (
-            <SignVerifyForms path={path} kind="signature" mayCreate={may("sign")} mayVerify={may("verify")} />
-          ) : null}
-          {info.type === "hmac" ? (
-            <SignVerifyForms path={path} kind="hmac" mayCreate={may("hmac")} mayVerify={may("verify")} />
-          ) : null}
-        </Card>
-      )}
+      {({ info, can }) => {
+        const may = (action: string): boolean => can(path(action), "update");
+        return (
+          <>
+            <Card title={`${info.type}, version ${info.latest_version}`} icon={LockKeyhole}>
+              {info.supports_encryption ? (
+                <EncryptDecryptForms path={path} mayEncrypt={may("encrypt")} mayDecrypt={may("decrypt")} />
+              ) : null}
+              {info.supports_signing ? (
+                <SignVerifyForms path={path} kind="signature" mayCreate={may("sign")} mayVerify={may("verify")} />
+              ) : null}
+              {info.type === "hmac" ? (
+                <SignVerifyForms path={path} kind="hmac" mayCreate={may("hmac")} mayVerify={may("verify")} />
+              ) : null}
+            </Card>
+            <KeyVersions path={keyPath} info={info} can={can} onChanged={query.reload} />
+            <KeySettings path={keyPath} info={info} can={can} onChanged={query.reload} onDeleted={onDeleted} />
+          </>
+        );
+      }}
     </QueryResult>
   );
 }

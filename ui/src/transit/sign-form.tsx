@@ -23,18 +23,18 @@ const TEXT_BY_KIND = {
 export function SignVerifyForms({ path, kind, mayCreate, mayVerify }: Props): JSX.Element {
   const [text, setText] = useState("");
   const [proof, setProof] = useState("");
-  const [valid, setValid] = useState<boolean | null>(null);
+  const [verdict, setVerdict] = useState<{ text: string; proof: string; valid: boolean } | null>(null);
+  const valid = verdict?.text === text && verdict.proof === proof ? verdict.valid : null;
   const { action, create, proof: label } = TEXT_BY_KIND[kind];
   const sign = async (): Promise<void> => {
-    setValid(null);
+    setVerdict(null);
+    setProof("");
     setProof((await post<Record<string, string>>(encodePath(path(action)), { input: toBase64(text) }))[kind] ?? "");
   };
   const verify = async (): Promise<void> => {
-    setValid(null);
-    setValid(
-      (await post<{ valid: boolean }>(encodePath(path("verify")), { input: toBase64(text), [kind]: proof.trim() }))
-        .valid,
-    );
+    setVerdict(null);
+    const body = { input: toBase64(text), [kind]: proof.trim() };
+    setVerdict({ text, proof, valid: (await post<{ valid: boolean }>(encodePath(path("verify")), body)).valid });
   };
   return (
     <div class="sides">

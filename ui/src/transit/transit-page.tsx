@@ -1,7 +1,7 @@
 import { LockKeyhole } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, listKeys, nullOnClientError } from "../api";
+import { encodePath, listKeys, nullIfDenied } from "../api";
 import { EmptyState } from "../components/empty-state";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
@@ -12,45 +12,64 @@ import { verbatim } from "../translation";
 import { TransitKeyCard } from "./key-card";
 import { NewKeyButton } from "./new-key";
 
-/** Lets the user select a transit key and try its operations. */
+async function listAllKeys(): Promise<{ mounts: string[]; deniedMounts: string[]; keys: string[] }> {
+  const mounts = (await listMounts("secret", "transit")).map((mount) => mount.path);
+  const names = await Promise.all(mounts.map((mount) => nullIfDenied(listKeys(`${encodePath(mount)}keys`))));
+  return {
+    mounts,
+    deniedMounts: mounts.filter((_, index) => !names[index]),
+    keys: mounts.flatMap((mount, index) => names[index]?.map((name) => mount + name) ?? []),
+  };
+}
+
+/** Lets the user select a transit key, try its operations and manage it. */
 export function TransitPage(): JSX.Element {
+  /** The mount and name of a key, which the list may not have yet. */
   const [selectedKey, setSelectedKey] = useState("");
-  const query = useQuery(async () => {
-    const paths = (await listMounts("secret", "transit")).map((mount) => mount.path);
-    const keys = await Promise.all(
-      paths.map(async (path) => {
-        const names = await nullOnClientError(listKeys(`${encodePath(path)}keys`)); // some mounts may deny listing
-        return (names ?? []).map((name) => [path, name] as const);
-      }),
-    );
-    return { paths, keys: keys.flat() };
-  }, []);
+  /** The list has this key until it is reloaded. */
+  const [deletedKey, setDeletedKey] = useState("");
+  const query = useQuery(listAllKeys, []);
+  const update = (selected: string, deleted = ""): void => {
+    setSelectedKey(selected);
+    setDeletedKey(deleted);
+    query.reload();
+  };
   return (
     <>
       <PageTitle
         text="Encryption"
         description="Encrypt, decrypt and sign data with transit keys, which stay on the server."
       >
-        {query.value?.paths.map((path) => (
-          <NewKeyButton key={path} mount={path} onCreated={query.reload} />
+        {query.value?.mounts.map((mount) => (
+          <NewKeyButton key={mount} mount={mount} onCreated={(name) => update(mount + name)} />
         ))}
       </PageTitle>
       <QueryResult query={query}>
-        {({ keys }) => {
-          const [mount, name] = keys.find((mountAndName) => mountAndName.join("") === selectedKey) ?? keys[0] ?? [];
+        {({ keys: listedKeys, deniedMounts }) => {
+          const keys = [...new Set([...listedKeys, selectedKey])].filter((key) => key && key !== deletedKey);
+          const key = selectedKey || keys[0];
+          const mount = key?.replace(/[^/]*$/, "");
           return (
             <>
-              {mount && name ? (
+              {deniedMounts.length ? (
+                <p class="quiet">You do not have permission to list the keys in {verbatim(deniedMounts.join(", "))}.</p>
+              ) : null}
+              {key && mount ? (
                 <>
                   <Select
                     label="Key"
-                    value={mount + name}
+                    value={key}
                     onValueChange={setSelectedKey}
-                    options={keys.map((mountAndName) => [mountAndName.join(""), verbatim(mountAndName.join(""))])}
+                    options={keys.map((option) => [option, verbatim(option)])}
                   />
-                  <TransitKeyCard key={mount + name} mount={mount} name={name} />
+                  <TransitKeyCard
+                    key={key}
+                    mount={mount}
+                    name={key.slice(mount.length)}
+                    onDeleted={() => update("", key)}
+                  />
                 </>
-              ) : (
+              ) : deniedMounts.length ? null : (
                 <EmptyState icon={LockKeyhole} title="No transit keys are available to you" />
               )}
             </>

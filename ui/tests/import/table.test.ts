@@ -132,3 +132,24 @@ test("rejects ambiguous quotation marks and reports the line", () => {
   expect(() => parseExportFile(bytes('name,username,password\nA,ann,pw\nB,ann,"a"b"\n'))).toThrow(/line 3/);
   expect(() => parseExportFile(bytes('name,username,password\nA,ann,"pw\nB,ann,b\n'))).toThrow(/line 2/);
 });
+
+test("keeps the entities of a LastPass export that also has a raw &", () => {
+  const header = "url,username,password,totp,extra,name,grouping,fav\n";
+  expect(passwords(`${header}https://a,ann,a&amp;b,,,Mail,,0\n`)).toEqual([["Mail", "a&b"]]);
+  expect(passwords(`${header}https://a,ann,a&amp;b,,,Mail,,0\nhttps://b,ann,c&d,,,Shop,,0\n`)).toEqual([
+    ["Mail", "a&amp;b"],
+    ["Shop", "c&d"],
+  ]);
+});
+
+test("separates Bitwarden's URIs", () => {
+  const { items } = importCsv(
+    'name,login_uri,login_username,login_password\nMail,"https://a/?x=1,2,https://b,c.org",ann,pw\n',
+  );
+  expect(items[0]?.values).toMatchObject({ url: "https://a/?x=1,2", "url 2": "https://b", "url 3": "c.org" });
+});
+
+test("does not take JSON after a comment line for a table", () => {
+  const text = `# my export\n${JSON.stringify({ encrypted: false, items: [{ name: "Mail" }] }, null, 2)}`;
+  expect(parseExportFile(bytes(text))).toMatchObject({ product: "Bitwarden" });
+});

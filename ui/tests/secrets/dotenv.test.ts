@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseDotenv, renderDotenv } from "../../src/secrets/dotenv";
+import { parseDotenv, renderDotenv, toVariableNames } from "../../src/secrets/dotenv";
 import vectors from "./dotenv-vectors.json?raw";
 
 // The CLI's tests use the same vectors, and compare them with Compose's parser.
@@ -56,4 +56,21 @@ test("every value survives a round trip", () => {
     const variables = ["A", "export", "C"].map((name): [string, string] => [name, randomValue()]);
     expect([...parseDotenv(renderDotenv(variables))]).toEqual(variables);
   }
+});
+
+test("names the values that a $ has changed", () => {
+  const warnings: string[] = [];
+  const text = `A=pa$$word\nB='pa$$word'\nC="pa\\$word"\nD="$A"\nE=5$ # $A\n`;
+  parseDotenv(text, undefined, undefined, (warning) => warnings.push(warning));
+  expect(warnings).toEqual([expect.stringContaining("replaced in A, D.")]);
+});
+
+test("turns keys into variable names, but never into another key", () => {
+  expect(toVariableNames(["url 2", "First pet?", "a b", "a_b", "?"])).toEqual([
+    "url_2",
+    "First_pet",
+    "a b",
+    "a_b",
+    "?",
+  ]);
 });

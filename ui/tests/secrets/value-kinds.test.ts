@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isNonSensitive } from "../../src/secrets/value-kinds";
+import { isNonSensitive, primaryEntry } from "../../src/secrets/value-kinds";
 
 test.each([
   ["APP_URL", "https://photos.example.com", true],
@@ -11,4 +11,15 @@ test.each([
   ["PASSWORD", "https://example.com", false],
 ])("%s=%s is shown without a mask: %s", (name, value, isShown) => {
   expect(isNonSensitive(name, value)).toBe(isShown);
+});
+
+test.each([
+  [["PIN", "login hint", "password", "password hint", "username", "username2"], "password"],
+  [["DB_PASSWORD", "PIN", "username"], "DB_PASSWORD"],
+  [["login hint", "PIN", "username"], "PIN"],
+  [["code", "username2"], "code"],
+  [["username"], "username"],
+])("the password among %j is %s", (keys, expected) => {
+  const data = Object.fromEntries(keys.map((key) => [key, "a-value-that-is-long-enough-to-be-masked"]));
+  expect(primaryEntry(data)[0]).toBe(expected);
 });
