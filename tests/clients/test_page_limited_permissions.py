@@ -356,7 +356,8 @@ def test_new_permissions_appear_automatically(chromium, accessible, page_server,
 def test_kv_mount_is_created_if_there_is_none(chromium, accessible, page_server, client):
     client.write("sys/namespaces/orchard")
     log_in(chromium, page_server)
-    chromium.run("sessionStorage.setItem('caveau-namespace', 'orchard'); location.reload()")
+    chromium.run("sessionStorage.removeItem('caveau-tab'); sessionStorage['caveau-namespace'] = 'orchard'")
+    chromium.run("location.reload()")
     chromium.wait_for_text("No KV secrets engine is enabled")
     accessible()
     chromium.click("Enable KV secrets engine")

@@ -8,7 +8,7 @@ import { formatTimeAgo } from "../format";
 import { routeHref } from "../router";
 import { NoSecrets } from "../secrets/add-secret";
 import type { KvMount } from "../secrets/kv";
-import { MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
+import { isAtLimit, MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
 import { verbatim } from "../translation";
 
 const MAX_ITEMS = 6;
@@ -76,7 +76,8 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
         .filter((path) => !dated.has(path))
         .map(withoutTimestamp),
     ];
-    return { recent: all.slice(0, MAX_ITEMS), isNew: changes.length > 0, hasMore: all.length > MAX_ITEMS };
+    const largeMounts = kvs.filter((_, index) => isAtLimit(secrets[index] ?? [])).map((kv) => kv.path);
+    return { largeMounts, recent: all.slice(0, MAX_ITEMS), isNew: changes.length > 0, hasMore: all.length > MAX_ITEMS };
   }, []);
   if (hideIfEmpty && !query.error && !query.value?.recent.length) return null;
   if (isShared && query.value?.recent.length === 0)
@@ -112,6 +113,11 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
           )
         }
       </QueryResult>
+      {query.value?.largeMounts.length ? (
+        <p class="quiet">
+          There are too many secrets in {verbatim(query.value.largeMounts.join(", "))} to show its latest changes.
+        </p>
+      ) : null}
     </Card>
   );
 }

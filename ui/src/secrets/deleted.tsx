@@ -85,7 +85,7 @@ function DeletedList({ kv, names, onPurged }: { kv: KvMount; names: string[]; on
   }, [kv, names]);
   const may = query.value ?? query.previous; // An earlier result is still right about the paths that it has.
   return (
-    <ul class="list">
+    <ul class="list wrapped">
       {names.map((name) => (
         <DeletedRow key={name} kv={kv} name={name} may={may} onPurged={onPurged} />
       ))}

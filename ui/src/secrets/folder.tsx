@@ -22,7 +22,6 @@ import { MoveButton } from "./move";
 import { SecretSearch } from "./search";
 import { SecretNameForm } from "./secret-name";
 import { useSecretSummaries } from "./secret-summaries";
-import { useReloadOn } from "./use-reload-on";
 
 interface Props {
   kv: KvMount;
@@ -49,8 +48,7 @@ function folderBreadcrumbs(kv: KvMount, folder: string): [string, string][] {
 
 /** Renders a folder's listing, with search and the actions on the folder. */
 export function FolderPane({ kv, folder, current, reloadCount, onChanged }: Props): JSX.Element {
-  const query = useQuery(() => listFolder(kv, folder), [kv, folder]);
-  useReloadOn(reloadCount, query.reload);
+  const query = useQuery(() => listFolder(kv, folder), [kv, folder], reloadCount);
   const names = query.value?.names;
   const may = useQuery(async () => {
     const [deleted, deletedHere, restore, metadata, data] = [

@@ -10,7 +10,7 @@ import { showToast } from "../components/toast";
 import { WarningList } from "../components/warning-list";
 import { navigate } from "../router";
 import { verbatim } from "../translation";
-import { findWritableLocations, formatLocation } from "./accessible-paths";
+import { findWritableLocations, folderOf, formatLocation } from "./accessible-paths";
 import { AffectedProjects } from "./affected-projects";
 import { moveFavourites } from "./favourites";
 import { listKvMounts, toKvMount } from "./kv";
@@ -51,11 +51,18 @@ export function MoveButton({ path, mayRemove, mayCreate, onChanged }: Props): JS
   );
 }
 
-/** Check whether a folder is known to have no secrets. `path` includes the mount. */
-async function isEmptyFolder(path: string): Promise<boolean> {
-  const kv = (await listKvMounts()).map(toKvMount).find((mount) => path.startsWith(mount.path));
-  const names = kv && (await nullIfDenied(listKeys(kv.encodedApiPath("metadata", path.slice(kv.path.length)))));
-  return names?.length === 0;
+/** List a folder, whose path includes the mount. Null if the user may not. */
+async function listNames(folder: string): Promise<string[] | null> {
+  const kv = (await listKvMounts()).map(toKvMount).find((mount) => folder.startsWith(mount.path));
+  return kv ? nullIfDenied(listKeys(kv.encodedApiPath("metadata", folder.slice(kv.path.length)))) : null;
+}
+
+/** Throw if a secret is gone and a folder has its name, because the server would then take that folder. */
+async function checkSource(path: string): Promise<void> {
+  if (path.endsWith("/") || !(await listNames(`${path}/`))?.length) return;
+  const folder = folderOf(path);
+  if ((await listNames(folder))?.includes(path.slice(folder.length)) === false)
+    throw new Error("This secret has been moved or deleted meanwhile.");
 }
 
 interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
@@ -87,11 +94,13 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     onChanged();
   };
   const move = async (from: string, to: string): Promise<void> => {
+    await checkSource(from);
     await post("sys/move", { from, to });
     await moveFavourites(from, to);
     openDestination(to);
   };
   const copy = async (): Promise<void> => {
+    await checkSource(path);
     await post("sys/copy", { from: path, to: to() });
     showToast(`Copied to ${verbatim(to())}.`);
     openDestination(to());
@@ -102,7 +111,7 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     const { warnings } = await apiRequest("POST", "sys/move", dryRun, { hiddenWarnings: ALL_WARNINGS });
     if (warnings.some((warning) => !shownWarnings.includes(warning))) return setPreview({ destination, warnings });
     // Moving a folder back would take along the secrets that the destination already had.
-    const canUndo = !isFolder || (await isEmptyFolder(destination));
+    const canUndo = !isFolder || (await listNames(destination))?.length === 0;
     await move(path, destination);
     showToast(`Moved to ${verbatim(destination)}.`, canUndo ? () => move(destination, path) : undefined);
   };

@@ -22,7 +22,6 @@ import { MoveButton } from "./move";
 import { SecretReaders } from "./readers";
 import { readSecret, type StoredSecret } from "./secrets-api";
 import { useStartAtTop } from "./start-at-top";
-import { useReloadOn } from "./use-reload-on";
 import { SecretValues } from "./values";
 import { describeWrite, VersionHistory } from "./versions";
 
@@ -50,11 +49,14 @@ export function SecretDetail({ kv, name, reloadCount, onChanged }: Props): JSX.E
   const [showJson, setShowJson] = useState(false);
   /** The older version that the user is about to save as a new one. */
   const [restoring, setRestoring] = useState<StoredSecret | null>(null);
-  const query = useQuery(async () => {
-    const secret = await readSecret(kv, name, version);
-    return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
-  }, [kv, name, version]);
-  useReloadOn(reloadCount, query.reload);
+  const query = useQuery(
+    async () => {
+      const secret = await readSecret(kv, name, version);
+      return { secret, latest: secret.version < secret.latestVersion ? await readSecret(kv, name, 0) : secret };
+    },
+    [kv, name, version],
+    reloadCount,
+  );
   const closeEditor = (): void => {
     setEditing(null);
     setRestoring(null);

@@ -10,7 +10,6 @@ import { type Query, usePolling, useQuery } from "../components/use-query";
 import { formatDateTime } from "../format";
 import { describeRevocation, LinkStateBadge, POLL_INTERVAL_SECONDS } from "./link";
 import { listSentLinks, revokeSentLink, type SentLink } from "./one-time-link";
-import "./sent-links.css";
 
 const UNNAMED = "Text";
 
@@ -45,7 +44,7 @@ export function SentLinksCard({ query }: { query: Query<SentLink[] | null> }): J
           links ? (
             <>
               <SearchableList items={links} label="Search links" textOf={({ name }) => name || UNNAMED}>
-                {(shown) => <ul class="list sent-links">{shown.map(renderLink)}</ul>}
+                {(shown) => <ul class="list wrapped">{shown.map(renderLink)}</ul>}
               </SearchableList>
               <p class="quiet">Your last 100 links are listed here until a week after they expire.</p>
             </>
