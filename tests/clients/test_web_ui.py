@@ -654,7 +654,7 @@ def test_user_lifecycle(chromium, accessible, server, client):
     chromium.choose("read-write", within="Access level")
     accessible()
     chromium.click("Grant access")
-    chromium.wait_for_text("Mia now has access to family/kids/.")
+    chromium.wait_for_text("Mia now has read-write access to family/kids/.")
     mia.secrets.kv.v2.create_or_update_secret("kids/wifi", {"username": "all"}, mount_point="family")
     chromium.click("Users")
     chromium.click("Mia")
