@@ -232,3 +232,15 @@ def test_an_approval_is_for_the_request_that_is_shown_and_says_what_is_missing(c
 
     visit(f"approve/{first}", ida["client_token"])
     chromium.wait_for_text("This is your own request")
+
+
+def test_a_disabled_user_is_not_only_told_to_wait(chromium, api):
+    user = api.write("identity/user", {"name": "kim", "password": "of kim"}).data
+    api.write(f"identity/entity/id/{user['entity_id']}", {"disabled": True})
+    api.write("sys/auth/userpass/tune", {"listing_visibility": "unauth"})
+    log_out(chromium, api.server)
+    for name, message in (("kim@example.com", "is not your email address"), ("kim", "Your account is disabled")):
+        chromium.fill("Username", name)
+        chromium.fill("Password", "of kim")
+        chromium.click("Log in")
+        chromium.wait_for_text(message)

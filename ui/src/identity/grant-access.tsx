@@ -139,7 +139,7 @@ function GrantAccessForm({ kv, path, onClose }: Props & { onClose: () => void })
         const nameOf = (holder: string): string | undefined => holders.find(([candidate]) => candidate === holder)?.[1];
         const allow = async (): Promise<void> => {
           await setGrant(holderPath, kv.path + path, level);
-          showToast(`${nameOf(holderPath)} now has ${describeLevel(level)} access to ${verbatim(kv.path + path)}.`);
+          showToast(`${nameOf(holderPath)} now has access to ${verbatim(kv.path + path)}.`);
           onClose();
         };
         return (
