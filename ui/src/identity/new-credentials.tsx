@@ -28,7 +28,7 @@ function invitationOperations({ entity_id: id, namespace }: User): LinkOperation
         ? "unopened"
         : expiresAt * 1000 <= Date.now()
           ? "expired"
-          : "opened",
+          : "unknown", // It was accepted, replaced or revoked.
     revoke: async ({ token }) => {
       const pending = Boolean(await lookUpInvitation({ token, namespace }));
       if (pending) await remove(entityOperationPath(id, "invitation"));
