@@ -70,6 +70,22 @@ class Browser:
     def open(self, address: str) -> None:
         _webdriver_request("POST", f"{self._session}/url", {"url": address})
 
+    def run_before_each_page(self, script: str) -> None:
+        """Run JavaScript in each page that this tab loads from now on, before the page's own scripts."""
+        self._send_cdp_command("Page.addScriptToEvaluateOnNewDocument", {"source": script})
+
+    @contextlib.contextmanager
+    def in_new_tab(self) -> Iterator[None]:
+        """Direct all commands to a new tab, and close it afterwards."""
+        window = f"{self._session}/window"
+        first, new = _webdriver_request("GET", window), _webdriver_request("POST", f"{window}/new", {"type": "tab"})
+        _webdriver_request("POST", window, {"handle": new["handle"]})
+        try:
+            yield
+        finally:
+            _webdriver_request("DELETE", window)
+            _webdriver_request("POST", window, {"handle": first})
+
     def delete_cookies(self) -> None:
         """Delete the cookies of all sites."""
         self._send_cdp_command("Network.clearBrowserCookies", {})

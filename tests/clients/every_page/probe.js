@@ -1,0 +1,101 @@
+// Runs in the page before the UI does. It observes and breaks requests, and finds the forms that a user would see.
+
+const LOOKUP = /capabilities|lookup|explain|control-group\/request|manifests|dry_run":true|renew-self/;
+const nativeFetch = window.fetch;
+const json = (body, status) => Response.json(body, { status });
+const isVisible = (element) => element.checkVisibility();
+const nameOf = (element) => (element.ariaLabel || element.labels?.[0]?.innerText || element.innerText || "").trim();
+const scope = () => [...document.querySelectorAll("dialog[open]")].pop() ?? document.querySelector("main");
+const all = (selector, within = scope()) => [...(within?.querySelectorAll(selector) ?? [])].filter(isVisible);
+const submitOf = (form) => all("button:not([type=button])", form).pop();
+const fieldsOf = (form) =>
+  all("input, textarea", form).filter(
+    (field) => !field.disabled && !field.readOnly && !["search", "file", "radio"].includes(field.type),
+  );
+const valueOf = (field) => (field.type === "checkbox" ? field.checked : field.value);
+
+window.confirm = () => true;
+window.fetch = async (url, options = {}) => {
+  const { method = "GET", body = "" } = options;
+  const path = String(url).replace(/.*?\/v1\//, "");
+  const isWrite = method !== "GET" && !LOOKUP.test(path + body);
+  probe.pending++;
+  try {
+    if (isWrite && probe.writeFault) {
+      probe.injected++;
+      const status = probe.writeFault;
+      return status === 200 ? json({ request_id: "1", data: {}, warnings: ["INJECTED"] }, 200) : json({ errors: ["INJECTED"] }, status);
+    }
+    if (method === "GET" && path === probe.failingRead) {
+      probe.injected++;
+      return json({ errors: ["INJECTED"] }, 500);
+    }
+    const response = await nativeFetch(url, options);
+    await response.clone().arrayBuffer();
+    if (isWrite) probe.writes.push({ path, status: response.status });
+    else if (method === "GET") probe.reads.push(path);
+    return response;
+  } finally {
+    probe.pending--;
+    probe.finished++;
+  }
+};
+
+window.probe = {
+  pending: 0,
+  finished: 0,
+  injected: 0,
+  reads: [],
+  writes: [],
+  writeFault: 0,
+  failingRead: "",
+
+  /** Wait until some frames in a row have passed without a request, in which Preact would have run its effects. */
+  async settle() {
+    for (let quiet = 0, seen = -1; quiet < 4; seen = probe.finished) {
+      await new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)));
+      const isBusy = probe.pending || seen !== probe.finished || !scope() || all(".loading", document).length;
+      quiet = isBusy ? 0 : quiet + 1;
+    }
+  },
+  async go(address) {
+    location.hash = `#/${address}`;
+    await probe.settle();
+  },
+  /** Expand the sections that hide fields and buttons. */
+  async expand() {
+    for (const details of all("details:not([open])")) details.open = true;
+    await probe.settle();
+  },
+  content: () => [scope().innerText, ...all("input, textarea, select").map(valueOf)],
+  alerts: () => all("[role=alert]").map(nameOf).join("\n"),
+  toast: () => document.querySelector(".toast")?.innerText ?? "",
+  buttons: () => all("button[type=button], button:not(form button)").map(nameOf),
+  async press(name) {
+    all("button").find((button) => nameOf(button) === name).click();
+    await probe.settle();
+    await probe.expand();
+  },
+  /** Return the label of each form's submit button, and its fields. */
+  forms: () =>
+    all("form").map((form) => ({
+      submit: submitOf(form) ? nameOf(submitOf(form)) : "",
+      fields: fieldsOf(form).map((field) => ({ label: nameOf(field), value: valueOf(field), required: field.required })),
+    })),
+  /** Set a form's fields by their positions, and submit it. Returns the browser's objections. */
+  async submit(index, values) {
+    const form = all("form")[index];
+    for (const [position, value] of values) {
+      const field = fieldsOf(form)[position];
+      if (field.type !== "checkbox") {
+        field.value = value;
+        field.dispatchEvent(new Event("input", { bubbles: true }));
+      } else if (field.checked !== value) field.click();
+      await new Promise((resolve) => setTimeout(resolve));
+    }
+    const objections = all(":invalid:not(fieldset)", form).map((field) => `${nameOf(field)}: ${field.validationMessage}`);
+    submitOf(form).click();
+    await probe.settle();
+    return objections;
+  },
+};

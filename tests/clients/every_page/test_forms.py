@@ -1,0 +1,131 @@
+"""Every form saves only its edits, creates without replacing, and shows the server's warnings and errors."""
+
+from __future__ import annotations
+
+import re
+
+import pytest
+
+from .pages import PAGES
+
+pytestmark = [pytest.mark.slow, pytest.mark.heavy]
+
+_CREATES = re.compile(r"(New|Add|Create|Enable)\b")
+_OPENS_FORM = re.compile(r"(New|Add|Create|Enable|Edit|Settings|Notes|Rename|Delete|Remove|Revoke|Rotate|Disable)\b")
+_NAME = re.compile(r"(Name|Username|Path|Key name)\b")
+# For empty fields in which the server or the browser would reject any other text, by a pattern for the label.
+_VALUES = {}
+
+
+@pytest.fixture(scope="module", params=PAGES)
+def forms(ui, request):
+    return ui.forms(request.param, _OPENS_FORM)
+
+
+def changed(field):
+    """Return another valid value for a field."""
+    value = field["value"]
+    if isinstance(value, bool):
+        return not value
+    if known := next((text for label, text in _VALUES.items() if re.search(label, field["label"])), None):
+        return known
+    if number := re.match(r"\d+", value):
+        return f"{int(number[0]) + 1}{value[number.end() :]}"
+    return re.sub(r"(?<=/data/)|(?<=://)|$", "x", value, count=1)
+
+
+def required_values(form, name="twice"):
+    return [
+        (position, name if position == name_position(form) else changed(field))
+        for position, field in enumerate(form.fields)
+        if position == name_position(form) or (field["required"] and not field["value"])
+    ]
+
+
+def name_position(form):
+    if _CREATES.match(form.button or form.submit):
+        return next((position for position, field in enumerate(form.fields) if _NAME.match(field["label"])), None)
+    return None
+
+
+def edits_of(form):
+    """Return a change for the first two fields of a form that saves an existing object."""
+    if form.submit != "Save" or _CREATES.match(form.button):
+        return []
+    return [(position, changed(field)) for position, field in enumerate(form.fields[:2])]
+
+
+def submit(ui, form, values):
+    assert ui.probe("submit", form.index, values) == [], str(form)
+
+
+def save(ui, form, values):
+    """Save the form that is open. If that closes it, open it again without a reload."""
+    submit(ui, form, values)
+    assert ui.probe("alerts") == "", f"{form}: {values}"
+    if form.button and not any(
+        each["submit"] == "Save" and len(each["fields"]) == len(form.fields) for each in ui.probe("forms")
+    ):
+        ui.probe("expand")
+        ui.probe("press", form.button)
+
+
+def stored(ui, form):
+    ui.open(form.address, form.button)
+    return [field["value"] for field in ui.probe("forms")[form.index]["fields"]]
+
+
+def test_changing_a_field_back_restores_it_and_a_change_made_elsewhere_survives(ui, forms):
+    for form in filter(edits_of, forms):
+        original, (first, *others) = stored(ui, form), edits_of(form)
+        save(ui, form, [first])
+        save(ui, form, [(0, original[0])])
+        assert stored(ui, form) == original, str(form)
+        if others:
+            with ui.page.in_new_tab():
+                ui.prepare_tab()
+                ui.open(form.address, form.button)
+                save(ui, form, others)
+                elsewhere = stored(ui, form)[1]
+            submit(ui, form, [first])  # It may refuse, but must not undo the other change.
+            assert stored(ui, form)[1] == elsewhere != original[1], str(form)
+            save(ui, form, list(enumerate(original[:2])))
+
+
+def test_a_warning_is_visible_and_a_failure_is_never_a_success(ui, forms):
+    for form in forms:
+        for status in (500, 403, 200):
+            if status == 500 or not ui.probe("alerts"):
+                ui.open(form.address, form.button)
+            ui.page.run("probe.writeFault = arguments[0]; probe.injected = 0", status)
+            submit(ui, form, edits_of(form)[:1] or required_values(form, "failing"))
+            if not ui.page.run("return probe.injected"):
+                assert not edits_of(form), f"{form}: {ui.probe('alerts')}"
+                break  # It only searches or computes.
+            shown = ui.probe("content")[0]
+            if status == 200:
+                assert "INJECTED" in shown, str(form)
+            else:
+                assert (bool(ui.probe("alerts")), "Saved." in shown, ui.probe("toast")) == (True, False, ""), str(form)
+
+
+def test_creating_a_name_again_never_changes_the_first_object(ui, forms):
+    for number, form in enumerate(each for each in forms if name_position(each) is not None):
+        name = f"twice{PAGES.index(form.address)}-{number}"
+        ui.open(form.address, form.button)
+        submit(ui, form, required_values(form, name))
+        assert ui.probe("alerts") == "", str(form)
+        paths = [write["path"] for write in ui.page.run("return probe.writes")]
+
+        def read(paths=paths, name=name):
+            candidates = (each for path in paths for each in (path, f"{path}/{name}", f"{path}/name/{name}"))
+            return [
+                reply.body.get("data") for path in candidates if name in path and (reply := ui.api.call("GET", path)).ok
+            ]
+
+        before = read()
+        for again in (name, name.upper()):
+            ui.open(form.address, form.button)
+            objections = ui.probe("submit", form.index, required_values(form, again))
+            assert again != name or objections or ui.probe("alerts"), str(form)
+            assert read() == before, str(form)
