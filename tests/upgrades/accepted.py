@@ -10,7 +10,7 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-from caveau.tests.support.released import RELEASES, V0_10
+from caveau.tests.support.released import V0_10
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,30 +34,19 @@ class ReleasesDiffer(Accepted):
 
 RESPONSES = (
     SecurityFix(
+        "anyone could start or cancel generate-root and a rekey; the later steps of these cases need their results",
+        r"seal: (new unseal keys|a new root token)[^:]*: (anon|new) .* => fails with 40[03]",
+        (V0_10,),
+    ),
+    SecurityFix(
         "a host key without principals was certified for every host of the role's domains",
         r'POST \$ssh/sign/r .*"cert_type": "host"\} => fails with 400 .*no principals specified',
-        ("8a6bddb", "09e13a80"),
-    ),
-    CorrectedResult(
-        "writing config/ca again replaced the CA key, so that hosts rejected all new certificates",
-        r"POST \$ssh/config/ca .* => fails with 400 .*keys are already configured",
+        (V0_10,),
     ),
     SecurityFix(
         "the tokens of a deleted entity were kept, and so were their leases",
         r'identity: what a login gets: POST auth/token/lookup \{"token": "\$t"\} => fails with 403',
-        tuple(RELEASES)[: list(RELEASES).index(V0_10) + 1],
-    ),
-    CorrectedResult(
-        "an empty patch of a secret that does not exist reported success",
-        r"PATCH \$kv2/metadata/zq-\$n => fails with 404",
-    ),
-    CorrectedResult(
-        "imported keys now derive with HKDF, which has no kdf_mode: Vault could not decrypt their ciphertexts",
-        r"GET \$transit/keys/d => lacks data\.kdf_mode",
-    ),
-    ReleasesDiffer(
-        "since c20ecf6a, the OpenAPI document has its schemas in components, and Vault's names for paths",
-        r"(sys/internal/specs/openapi|\?help=).* => lacks (openapi\.)?paths\./",
+        (V0_10,),
     ),
 )
 CONFIGURATIONS: tuple[Accepted, ...] = ()

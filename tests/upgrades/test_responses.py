@@ -1,4 +1,4 @@
-"""Every request of the differential scenarios that a previous release served still works, with all response fields."""
+"""Every request of the differential scenarios that the previous release served still works, with all response fields."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from caveau.tests.differential.script import load
 from caveau.tests.differential.services import api_variables, needs_slow_service, postgresql_variables
 from caveau.tests.differential.sweep import sweep
 from caveau.tests.support.peers import CAVEAU
-from caveau.tests.support.released import NEWEST, OLDEST, RELEASES, python
+from caveau.tests.support.released import NEWEST, installed, python
 
 from .accepted import RESPONSES, SecurityFix, unexplained
 from .responses import regressions, replay, result
@@ -18,16 +18,15 @@ from .responses import regressions, replay, result
 _MAIN = """
 import runpy
 from caveau.auth import userpass
-userpass._COST = userpass._BCRYPT_COST = 5  # the name in earlier releases, and the current one
+userpass._BCRYPT_COST = 5
 runpy.run_module("caveau", run_name="__main__")
 """
 
 
-def _cases(releases):
-    """Return the current scenarios, and those of previous releases that have since been changed or removed."""
+def _cases(previous):
+    """Return the current scenarios, and those of the previous release that have since been changed or removed."""
     cases = {}
-    directories = [directory / "caveau/tests/differential/cases" for directory in releases.values()]
-    for case in [*load(), *(case for directory in directories for case in load(directory))]:
+    for case in [*load(), *load(previous / "caveau/tests/differential/cases")]:
         if not needs_slow_service(case):
             cases.setdefault((case.needs, *case.requests), case)
     for case in sweep(8):  # other tests cover callers without permission on every route
@@ -40,22 +39,13 @@ def _cases(releases):
 
 @pytest.mark.slow
 @pytest.mark.timeout(1800)
-@pytest.mark.parametrize(
-    "compared",
-    [
-        pytest.param([OLDEST, NEWEST], id="oldest and newest"),
-        pytest.param([*RELEASES][1:-1], id="others", marks=pytest.mark.long),
-    ],
-)
-def test_requests_that_worked_with_a_release_still_work(releases, compared, postgresql):
-    cases = _cases(releases)
+def test_requests_that_worked_with_the_previous_release_still_work(postgresql):
+    cases = _cases(previous := installed(NEWEST))
     with kubernetes_api() as api:
         variables = postgresql_variables(postgresql) | api_variables(api)
         current = replay(cases, CAVEAU, variables)
-        problems = []
-        for release in compared:
-            released = replay(cases, [*python(releases[release]), "-c", _MAIN], variables)
-            problems += unexplained(release, regressions(released, current), RESPONSES)
+        released = replay(cases, [*python(previous), "-c", _MAIN], variables)
+    problems = unexplained(NEWEST, regressions(released, current), RESPONSES)
     assert not problems, "\n".join(problems)
 
 

@@ -57,6 +57,8 @@ NOT_DAMAGED = {
     "sys/token/ending": "lasts for one revocation: see test_unfinished_revocations.py",
     "sys/token/disabled": "lasts for one revocation: see test_unfinished_revocations.py",
     "sys/token/mount-generation": "exists only after an auth method was disabled: see test_deleted_accounts.py",
+    "sys/lease/revoked-token": "lasts for one revocation: see test_revocation_cause.py",
+    "sys/sent-link": "only describes a wrapping token, and grants nothing: see test_sent_links.py",
     "sys/intent": "lasts for one request to another system",
     "sys/lockout": "ends without a revocation",
     "sys/applied": "has hashes of applied values, and grants nothing",
