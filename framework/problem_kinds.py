@@ -14,6 +14,8 @@ class ProblemKind(NamedTuple):
     """The name of a gauge that counts only this kind."""
     ends_with_role: bool = False
     """Whether the work stops when the node is sealed or changes its role, so that the node forgets the problem."""
+    dismiss_path: str = ""
+    """The API path whose deletion dismisses such a problem, with a placeholder for its ``subject``."""
 
 
 _VERIFY = "Run `caveau operator verify` to see how to fix it."
@@ -71,6 +73,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "The snapshot may have changes that this server lacks. To get them back, restore it. To keep the current data "
         "instead, copy the snapshot elsewhere if you may need it, and run `caveau delete sys/storage/lost-writes`. "
         "Until you do one of these, no schedule deletes old snapshots.",
+        dismiss_path="sys/storage/lost-writes",
     ),
     "snapshots_kept": ProblemKind(
         "A schedule has found snapshots that it has not taken",
@@ -78,12 +81,14 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "stop the copy. Then, or to keep the data as it is, dismiss this problem with `caveau delete "
         "sys/storage/raft/snapshot-auto/kept/SCHEDULE`. The schedule does not delete those snapshots.",
         ends_with_role=True,
+        dismiss_path="sys/storage/raft/snapshot-auto/kept/{subject}",
     ),
     "restore": ProblemKind(
         "A restore has undone a change",
         "Repeat the change if you still need it. Then dismiss this problem with `caveau delete "
         "sys/storage/restore-report`.",
         ends_with_role=True,
+        dismiss_path="sys/storage/restore-report",
     ),
     "restored_copy": ProblemKind(
         "This server is a restored copy, and its original is running",
@@ -195,6 +200,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "this problem with `caveau delete MOUNT/issuer/ID`, using the path that this problem shows. That deletes the "
         "CA's earlier certificate.",
         ends_with_role=True,
+        dismiss_path="{subject}",
     ),
     "mount": ProblemKind(
         "A mount is out of service",
@@ -232,6 +238,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "dismiss this problem with `caveau delete sys/problems/abandoned-credentials checksum=CHECKSUM`, using the "
         "checksum that the list shows.",
         ends_with_role=True,
+        dismiss_path="sys/problems/abandoned-credentials",
     ),
     "database_setting": ProblemKind(
         "A database connection ignores a security option, so passwords may be sent without TLS",
@@ -243,12 +250,14 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "The cause of this problem names the database users, and says what to do about them. Do that, and then dismiss "
         "the problem with `caveau delete MOUNT/leftovers/CONNECTION`.",
         ends_with_role=True,
+        dismiss_path="{subject}",
     ),
     "ldap_leftover": ProblemKind(
         "An LDAP directory has not confirmed a revocation",
         "Check the accounts in the directory, remove what is left of them, and correct the role's deletion_ldif. Then "
         "dismiss this problem with `caveau delete MOUNT/leftovers/ROLE`.",
         ends_with_role=True,
+        dismiss_path="{subject}",
     ),
     "irrevocable_leases": ProblemKind(
         "Leases are irrevocable",

@@ -45,6 +45,11 @@ def _fair_selection(problems: Iterable[Problem]) -> Iterator[Problem]:
     return islice((item for turn in zip_longest(*by_origin.values()) for item in turn if item), _MAX_LISTED_PER_KIND)
 
 
+def _dismissal(problem: Problem) -> dict[str, str]:
+    path = KINDS[problem.kind].dismiss_path.format(subject=problem.subject)
+    return {"dismiss_path": path} if path and path == _displayable(path) else {}
+
+
 def _displayable(text: str) -> str:
     """Names and other services' responses must not control a terminal, or be impossible to encode as JSON."""
     return "".join(character if character.isprintable() else " " for character in mask_tokens(text))
@@ -89,7 +94,8 @@ class ProblemReports:
         """Return the response of ``sys/problems``. Thousands of problems of one kind must not hide the others."""
         problems = self._problems.current()
         groups = groupby(problems, lambda problem: problem.kind)
-        listed = [self._describe(problem) for _, group in groups for problem in _fair_selection(group)]
+        selected = (problem for _, group in groups for problem in _fair_selection(group))
+        listed = [self._describe(problem) | _dismissal(problem) for problem in selected]
         return {"problems": listed, "total": len(problems)}
 
     def _describe(self, problem: Problem) -> dict[str, str]:

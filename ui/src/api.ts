@@ -336,16 +336,6 @@ export const nullIfMissing = <T>(request: Promise<T>): Promise<T | null> => null
 /** Null means "unknown". A page may then omit a convenience, but must not say that there is nothing. */
 export const nullIfDenied = <T>(request: Promise<T>): Promise<T | null> => nullOnStatus(request, 403);
 
-/** Await a request, and return null if it fails with a 4xx status. Other errors are rethrown. */
-export async function nullOnClientError<T>(request: Promise<T>): Promise<T | null> {
-  try {
-    return await request;
-  } catch (error) {
-    if (error instanceof ApiError && error.status >= 400 && error.status < 500) return null;
-    throw error;
-  }
-}
-
 /** The response to a LIST request. `key_info` has details for each key. */
 export interface ListResponse<T = Data> {
   keys: string[];

@@ -86,7 +86,8 @@ export function App(): JSX.Element {
       </main>
     );
   if (!sealStatus.value.initialized) return <InitializePage status={sealStatus.value} onDone={sealStatus.reload} />;
-  if (sealStatus.value.sealed) return <UnsealPage status={sealStatus.value} reload={sealStatus.reload} />;
+  if (sealStatus.value.sealed)
+    return <UnsealPage status={sealStatus.value} error={sealStatus.error} reload={sealStatus.reload} />;
   if (page === OPEN_LINK_ROUTE) return <OpenLinkPage key={path} path={path} />;
   if (page === INVITATION_ROUTE) return <InvitationPage key={path} path={path} />;
   if (page === LEGACY_INVITATION_ROUTE) return <LegacyInvitationPage key={path} path={path} />;

@@ -35,6 +35,14 @@ const REWORDINGS: [RegExp, string][] = [
   ],
   [/^the password is wrong/, "The password is wrong."],
   [/^the password has more than/, "This password is too long."],
+  [
+    /^could not verify hash file, possibly the snapshot is using a different set of unseal keys/,
+    "This snapshot is from another server, or has other unseal keys. If you have its keys, restore it with the command “caveau operator raft snapshot restore -force FILE”, and then unseal this server with them.",
+  ],
+  [
+    /^the snapshot is using a different set of unseal keys/,
+    "The unseal keys were replaced after this snapshot was taken. If you have the old keys, restore it with the command “caveau operator raft snapshot restore -force FILE”, and then unseal this server with them.",
+  ],
   [/^permission denied$/, "You do not have permission to do this."],
 ];
 

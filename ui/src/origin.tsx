@@ -1,7 +1,7 @@
 // The server's address for links that are opened on other devices. It includes a reverse proxy's sub-path, if any.
 
 import type { JSX } from "preact";
-import { get, nullOnClientError } from "./api";
+import { get, nullOnStatus } from "./api";
 import { BASE_URL } from "./base-url";
 import { useQuery } from "./components/use-query";
 
@@ -17,7 +17,7 @@ export const publicOrigin = (pageOrigin: string, apiAddr = ""): string =>
 
 /** Fetch the public address, which is "" if none is stored, and `api_addr` if other devices cannot use that address. */
 export async function fetchPublicAddress(): Promise<{ address: string; api_addr?: string }> {
-  return (await nullOnClientError(get<{ address: string }>("sys/internal/ui/address"))) ?? { address: "" };
+  return (await nullOnStatus(get<{ address: string }>("sys/internal/ui/address"), 400, 403, 404)) ?? { address: "" };
 }
 
 /** Return the server's URL for shared links: its public address, or else the page's, unless that is loopback. */

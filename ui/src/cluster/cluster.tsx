@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { get, nullOnClientError } from "../api";
+import { get } from "../api";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { usePolling, useQuery } from "../components/use-query";
@@ -8,6 +8,7 @@ import { CommitLatencyChart } from "./commit-chart";
 import type { CommitTrace } from "./commit-latency";
 import { type HaNode, HaNodesTable } from "./ha-nodes";
 import { type Member, MembersTable } from "./members";
+import { readIfAllowed } from "./server-state";
 
 const POLL_INTERVAL_SECONDS = 3;
 
@@ -20,14 +21,13 @@ interface LeaderStatus {
 /** Shows the cluster's nodes and, on a Raft leader, recent commit latencies. Polls for updates. */
 export function ClusterPage(): JSX.Element {
   const query = useQuery(async () => {
-    const [status, leader, state, traces] = await Promise.all([
-      get<SealStatus>("sys/seal-status"),
-      get<LeaderStatus>("sys/leader"),
-      nullOnClientError(get<{ servers?: Record<string, Member> }>("sys/storage/raft/autopilot/state")),
-      nullOnClientError(get<{ commits: CommitTrace[] }>("sys/storage/raft/commits?limit=100")),
+    const [status, leader] = await Promise.all([get<SealStatus>("sys/seal-status"), get<LeaderStatus>("sys/leader")]);
+    const isRaft = status.storage_type === "raft";
+    const [state, traces, haStatus] = await Promise.all([
+      isRaft ? readIfAllowed<{ servers?: Record<string, Member> }>("sys/storage/raft/autopilot/state") : null,
+      isRaft && leader.is_self ? readIfAllowed<{ commits: CommitTrace[] }>("sys/storage/raft/commits?limit=100") : null,
+      !isRaft && leader.ha_enabled ? readIfAllowed<{ nodes: HaNode[] }>("sys/ha-status") : null,
     ]);
-    const sharesDatabase = leader.ha_enabled && status.storage_type !== "raft";
-    const haStatus = sharesDatabase ? await nullOnClientError(get<{ nodes: HaNode[] }>("sys/ha-status")) : null;
     const nodes = haStatus?.nodes ?? [];
     return { status, leader, nodes, members: Object.values(state?.servers ?? {}), commits: traces?.commits ?? [] };
   }, []);

@@ -1,5 +1,7 @@
 import type { JSX } from "preact";
-import { get } from "../api";
+import { get, nullOnStatus } from "../api";
+import { Card } from "../components/card";
+import { ErrorMessage } from "../components/error-message";
 import { PngImage } from "../components/png-image";
 
 interface Application {
@@ -10,15 +12,22 @@ interface Application {
   url: string;
 }
 
-/** List the applications that the user may log in to. Empty on any error, which must not hide the server's health. */
-export const listOwnApplications = (): Promise<Application[]> =>
-  get<{ applications: Application[] }>("identity/self/applications").then(
-    ({ applications }) => applications,
-    () => [],
+/** List the applications that the user may log in to. An error is returned, so that it does not hide the server's health. */
+export const listOwnApplications = (): Promise<Application[] | Error> =>
+  nullOnStatus(get<{ applications: Application[] }>("identity/self/applications"), 400, 403, 404).then(
+    (response) => response?.applications ?? [],
+    (error: Error) => error,
   );
 
 /** Renders a link to each application. One without an icon shows its initial. */
-export function ApplicationTiles({ applications }: { applications: Application[] }): JSX.Element | null {
+export function ApplicationTiles({ applications }: { applications: Application[] | Error }): JSX.Element | null {
+  if (applications instanceof Error) {
+    return (
+      <Card title="Your applications could not be loaded">
+        <ErrorMessage error={applications} />
+      </Card>
+    );
+  }
   return applications.length ? (
     <section class="applications">
       <h2>Your applications</h2>

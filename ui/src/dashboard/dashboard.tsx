@@ -42,7 +42,7 @@ export function DashboardPage(): JSX.Element {
     // These are loaded here, because their cards would otherwise push the page down just as the user clicks.
     const [steps, problems, projects] = await Promise.all([
       isAdministrator ? fetchFirstSteps() : [],
-      isOperator ? loadProblems().catch(() => []) : [],
+      isOperator ? loadProblems() : [],
       may(MACHINES_PATH, "read") ? loadHeldProjects() : [],
     ]);
     return { kvs: mounts.map(toKvMount), steps, problems, projects, applications, isAdministrator, isOperator };
@@ -57,7 +57,7 @@ export function DashboardPage(): JSX.Element {
         {({ kvs, steps, problems, projects, applications, isAdministrator, isOperator }) => {
           const content = (
             <>
-              <ProblemCards problems={problems} />
+              <ProblemCards problems={problems} onDismissed={query.reload} />
               <HeldProjectsCard projects={projects} />
               <FirstStepsCard steps={steps} onSkipped={query.reload} />
               <ApplicationTiles applications={applications} />
@@ -66,7 +66,7 @@ export function DashboardPage(): JSX.Element {
                 <RecentSecretsCard
                   kvs={kvs}
                   isShared={!isAdministrator}
-                  hideIfEmpty={!isAdministrator && applications.length > 0}
+                  hideIfEmpty={!isAdministrator && Array.isArray(applications) && applications.length > 0}
                 />
                 <ExpiringCard />
                 {isOperator ? <HealthCard problems={problems} projects={projects} /> : null}

@@ -1,7 +1,9 @@
 import { BadgeCheck, KeyRound, type LucideIcon, Ticket } from "lucide-preact";
 import type { JSX } from "preact";
-import { get, nullOnClientError } from "../api";
+import { useState } from "preact/hooks";
+import { get, nullIfDenied } from "../api";
 import { Badge } from "../components/badge";
+import { Button } from "../components/button";
 import { Card } from "../components/card";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
@@ -31,9 +33,9 @@ interface ExpiringItem {
 /** List the certificates of all PKI mounts that are due for renewal. */
 async function expiringCertificates(): Promise<ExpiringItem[]> {
   const byMount = await Promise.all(
-    (await listMounts("secret", "pki")).map(({ path }) => listCertificates(path).catch(() => [])),
+    (await listMounts("secret", "pki")).map(({ path }) => nullIfDenied(listCertificates(path))),
   );
-  return dueForRenewal(byMount.flat()).map(({ name, notAfter }) => ({
+  return dueForRenewal(byMount.flatMap((certificates) => certificates ?? [])).map(({ name, notAfter }) => ({
     name,
     kind: "Certificate",
     expiresAt: notAfter,
@@ -44,7 +46,7 @@ async function expiringCertificates(): Promise<ExpiringItem[]> {
 /** Return the session's token if it was pasted and expires within a week. Login tokens are renewed automatically. */
 async function expiringToken(): Promise<ExpiringItem[]> {
   const token = session.hasPastedToken
-    ? await nullOnClientError(get<{ expire_time: string | null }>("auth/token/lookup-self"))
+    ? await nullIfDenied(get<{ expire_time: string | null }>("auth/token/lookup-self"))
     : null;
   return token?.expire_time && secondsUntil(token.expire_time) < WEEK_SECONDS
     ? [
@@ -71,12 +73,12 @@ async function expiringSecrets(): Promise<ExpiringItem[]> {
 
 /** Lists the certificates, secrets and token that expire soonest, if there are any. */
 export function ExpiringCard(): JSX.Element | null {
+  const [showAll, setShowAll] = useState(false);
   const query = useQuery(async () => {
     const items = (await Promise.all([expiringCertificates(), expiringSecrets(), expiringToken()])).flat();
     return items
       .filter((item) => secondsUntil(item.expiresAt) < LOOKAHEAD_DAYS * DAY_SECONDS)
-      .sort((a, b) => a.expiresAt.localeCompare(b.expiresAt))
-      .slice(0, MAX_ITEMS);
+      .sort((a, b) => a.expiresAt.localeCompare(b.expiresAt));
   }, []);
   if (!query.error && !query.value?.length) return null;
   return (
@@ -84,7 +86,7 @@ export function ExpiringCard(): JSX.Element | null {
       <QueryResult query={query}>
         {(items) => (
           <ul class="list">
-            {items.map(({ name, kind, expiresAt, href }) => (
+            {(showAll ? items : items.slice(0, MAX_ITEMS)).map(({ name, kind, expiresAt, href }) => (
               <ListItem
                 key={kind + name + expiresAt}
                 icon={ICONS[kind] ?? Ticket}
@@ -105,6 +107,9 @@ export function ExpiringCard(): JSX.Element | null {
           </ul>
         )}
       </QueryResult>
+      {!showAll && query.value && query.value.length > MAX_ITEMS ? (
+        <Button label={`Show all ${query.value.length}`} onClick={() => setShowAll(true)} />
+      ) : null}
     </Card>
   );
 }

@@ -1,7 +1,8 @@
 import { Archive, Bell, Boxes, FileCheck, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
-import { get, listKeys, nullOnClientError } from "../api";
+import { get, listKeys, nullIfDenied } from "../api";
 import { isServing, type Member } from "../cluster/members";
+import { readIfAllowed } from "../cluster/server-state";
 import { Badge } from "../components/badge";
 import { Card } from "../components/card";
 import { ListItem, type ListItemProps } from "../components/list-item";
@@ -30,10 +31,9 @@ interface AutopilotState {
 
 /** Report the server's version and, for a cluster, how many nodes are healthy. */
 async function checkServer(): Promise<HealthCheck> {
-  const [status, nodes] = await Promise.all([
-    get<SealStatus>("sys/seal-status"),
-    nullOnClientError(get<AutopilotState>("sys/storage/raft/autopilot/state")),
-  ]);
+  const status = await get<SealStatus>("sys/seal-status");
+  const nodes =
+    status.storage_type === "raft" ? await readIfAllowed<AutopilotState>("sys/storage/raft/autopilot/state") : null;
   const servers = Object.values(nodes?.servers ?? {});
   const healthyCount = servers.filter(isServing).length;
   const allHealthy = healthyCount === servers.length && !status.problem_count;
@@ -49,7 +49,7 @@ async function checkServer(): Promise<HealthCheck> {
 
 /** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
 async function checkSnapshots(): Promise<HealthCheck | null> {
-  const names = await nullOnClientError(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
+  const names = await nullIfDenied(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
   if (!names) return null;
   const check = { icon: Archive, name: "Snapshots", href: routeHref("snapshots") };
   if (!names.length) return { ...check, subtitle: "No automatic snapshots are scheduled", state: "off", kind: "soon" };
@@ -78,7 +78,7 @@ async function checkSnapshots(): Promise<HealthCheck | null> {
 
 /** Report whether an audit device is enabled. Null if the token may not read that. */
 async function checkAudit(): Promise<HealthCheck | null> {
-  const devices = await nullOnClientError(get<Record<string, unknown>>("sys/audit"));
+  const devices = await readIfAllowed<Record<string, unknown>>("sys/audit");
   if (!devices) return null;
   const enabled = Object.keys(devices).length > 0;
   return {
@@ -99,7 +99,7 @@ const NOTIFICATION_FAILURES: Record<string, string> = {
 
 /** Report whether the server sends notifications. Null if the token may not read its problems. */
 async function checkNotifications(problems: Problem[]): Promise<HealthCheck | null> {
-  const status = await nullOnClientError(get<{ notifications: boolean; heartbeat: boolean }>("sys/problems"));
+  const status = await readIfAllowed<{ notifications: boolean; heartbeat: boolean }>("sys/problems");
   if (!status) return null;
   const check = { icon: Bell, name: "Notifications" };
   const failure = problems.map(({ kind }) => NOTIFICATION_FAILURES[kind]).find(Boolean);
@@ -153,7 +153,7 @@ const BADGE_BY_STATE = { waiting: "soon", same: "good", different: "soon", faili
 
 /** Report for each directory of declarative configuration whether the server matches it. */
 async function checkDeclarativeConfig(): Promise<HealthCheck[]> {
-  const status = await nullOnClientError(get<{ folders: AppliedDirectory[] }>("sys/applied/status"));
+  const status = await readIfAllowed<{ folders: AppliedDirectory[] }>("sys/applied/status");
   return (status?.folders ?? []).map((directory) => ({
     icon: FileCheck,
     name: directory.path,

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { listWithInfo, nullOnClientError } from "../api";
+import { listWithInfo, nullIfDenied } from "../api";
 import { Card } from "../components/card";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
@@ -37,7 +37,7 @@ async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[
   // A scan would return all of them in one response.
   if (!kv.versioned || !paths.length || paths.length >= MAX_SEARCH_RESULTS) return [];
   const listChanges = async (folder: string, query?: string): Promise<SecretChange[] | null> => {
-    const response = await nullOnClientError(
+    const response = await nullIfDenied(
       listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query),
     );
     if (!response) return null;
@@ -78,7 +78,7 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
     ];
     const largeMounts = kvs.filter((_, index) => isAtLimit(secrets[index] ?? [])).map((kv) => kv.path);
     return { largeMounts, recent: all.slice(0, MAX_ITEMS), isNew: changes.length > 0, hasMore: all.length > MAX_ITEMS };
-  }, []);
+  }, [kvs]);
   if (hideIfEmpty && !query.error && !query.value?.recent.length) return null;
   if (isShared && query.value?.recent.length === 0)
     return (

@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { apiRequest } from "../api";
 import { Brand } from "../components/brand";
+import { ErrorMessage } from "../components/error-message";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { PageTitle } from "../components/page-title";
@@ -10,8 +11,15 @@ import type { SealStatus } from "./seal-status";
 
 const POLL_INTERVAL_SECONDS = 3;
 
+interface Props {
+  status: SealStatus;
+  /** Why the latest poll has failed, for example because the server is restarting. */
+  error?: Error;
+  reload: () => void;
+}
+
 /** Shows the unseal progress and a form that submits a key share. */
-export function UnsealPage({ status, reload }: { status: SealStatus; reload: () => void }): JSX.Element {
+export function UnsealPage({ status, error, reload }: Props): JSX.Element {
   const [share, setShare] = useState("");
   usePolling(reload, POLL_INTERVAL_SECONDS); // other operators may submit shares too
   const unseal = async (): Promise<void> => {
@@ -37,6 +45,7 @@ export function UnsealPage({ status, reload }: { status: SealStatus; reload: () 
           server log for the cause.
         </p>
       ) : null}
+      <ErrorMessage error={error} />
       <p id="progress" role="status">
         {status.progress} of {status.t} {status.recovery_seal ? "recovery keys" : "key shares"} entered.
       </p>

@@ -2,6 +2,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { apiRequest, type ApiResponse, type Data, encodePath } from "../api";
 import { showToast } from "../components/toast";
+import { reportWarnings } from "../warnings";
 import type { EngineAction } from "./openapi";
 import { ResponseData } from "./response-data";
 import { SettingsForm } from "./settings-form";
@@ -21,9 +22,10 @@ export function ActionForm({ mount, name = "", action, onClose }: Props): JSX.El
   const send = async (data: Data): Promise<void> => {
     const result = await apiRequest(
       method,
-      encodePath(mount + path.replace("{}", name)),
+      encodePath(mount + path.replace("{}", () => name)),
       method === "POST" ? data : undefined,
     );
+    if (method === "GET") reportWarnings(`GET ${mount}${path}`, result.warnings);
     if (Object.keys(result.data).length) return setResponse(result);
     showToast(`${label}: done.`);
     onClose();

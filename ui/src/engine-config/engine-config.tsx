@@ -6,7 +6,8 @@ import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { ActionForm } from "./action-form";
-import { CollectionSection, ConfigEditor } from "./collection";
+import { CollectionSection } from "./collection";
+import { ConfigEditor } from "./config-editor";
 import { fetchEngineSchema } from "./openapi";
 import "./engine-config.css";
 
@@ -17,7 +18,7 @@ export function EngineConfig({ mount }: { mount: string }): JSX.Element {
     const may = await fetchCapabilities(...[...configs, ...actions].map(({ path }) => mount + path));
     const isWritable = ({ path }: { path: string }): boolean => may(mount + path, "update");
     return { configs: configs.filter(isWritable), actions: actions.filter(isWritable), collections };
-  }, []);
+  }, [mount]);
   return (
     <QueryResult query={query}>
       {({ configs, actions, collections }) => (
@@ -35,9 +36,7 @@ export function EngineConfig({ mount }: { mount: string }): JSX.Element {
                     subtitle={config.summary}
                   >
                     <DialogButton label="Configure" heading={config.label}>
-                      {(close) => (
-                        <ConfigEditor config={config} pathFor={() => mount + config.path} name="" onClose={close} />
-                      )}
+                      {(close) => <ConfigEditor config={config} path={mount + config.path} name="" onClose={close} />}
                     </DialogButton>
                   </ListItem>
                 ))}

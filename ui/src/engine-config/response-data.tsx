@@ -9,6 +9,7 @@ import { extendSessionForLease } from "../login/token-renewal";
 import { useUnsavedChangesWarning } from "../router";
 import { formatValue } from "../secrets/diff";
 import { isNonSensitive } from "../secrets/value-kinds";
+import { LeaseNotice } from "./lease-notice";
 
 /** Shows the data that an engine returned, such as credentials, and extends the session to outlast their lease. */
 export function ResponseData({
@@ -25,6 +26,7 @@ export function ResponseData({
   return (
     <div role="status">
       {leaseSeconds ? <p>Valid for {formatDuration(leaseSeconds)}.</p> : null}
+      {leaseSeconds ? <LeaseNotice /> : null}
       <DescriptionList
         items={Object.entries(data).map(([key, value]) => [
           key,

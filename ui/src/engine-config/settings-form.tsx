@@ -1,11 +1,11 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
 import type { Data } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Collapsible } from "../components/collapsible";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
+import { useDraft } from "../components/use-draft";
 import { useUnsavedChangesWarning } from "../router";
 import { MultilineListField, rowsFor } from "./list-field";
 import { humanize, type Setting, type Settings } from "./openapi";
@@ -64,6 +64,8 @@ interface Props {
   /** The settings whose current values are sent even if they are unchanged. */
   repeated?: string[];
   currentValues?: Data;
+  /** Read `currentValues` again. */
+  read?: () => Promise<Data>;
   submitLabel: string;
   onSubmit: (data: Data) => Promise<unknown>;
   onCancel: () => void;
@@ -76,23 +78,30 @@ export function SettingsForm({
   settings,
   repeated = [],
   currentValues = {},
+  read = async () => ({}),
   submitLabel,
   onSubmit,
   onCancel,
   children,
 }: Props): JSX.Element {
-  const [edits, setEdits] = useState<Record<string, string | string[]>>({});
-  useUnsavedChangesWarning(Object.keys(edits).length > 0);
-  const save = async (): Promise<void> => {
-    const existing = Object.entries(currentValues).filter(
-      ([name, value]) => repeated.includes(name) && !isEmpty(value),
-    );
-    const changed = Object.entries(edits).map(([name, text]) => [name, toValue(name, text, settings[name]?.type)]);
-    await onSubmit({ ...Object.fromEntries(existing), ...Object.fromEntries(changed) });
+  // The draft has the stored value of each setting, and the text or the items of an edited one.
+  const write = (changes: Data, current: Data): Promise<unknown> => {
+    const existing = Object.entries(current).filter(([name, value]) => repeated.includes(name) && !isEmpty(value));
+    const changed = Object.entries(changes).map(([name, edit]) => [
+      name,
+      toValue(name, edit as string | string[], settings[name]?.type),
+    ]);
+    return onSubmit({ ...Object.fromEntries(existing), ...Object.fromEntries(changed) });
   };
+  const draft = useDraft(currentValues, { read, write });
+  useUnsavedChangesWarning(draft.isDirty);
+  // An action, or a new item with the default settings, needs no edits.
+  const save = async (): Promise<unknown> => (draft.isDirty ? draft.save() : write({}, await read()));
   const renderField = ([name, setting]: [string, Setting]): JSX.Element => {
-    const [current, edit] = [currentValues[name], edits[name]];
-    const change = (changed: string | string[]): void => setEdits({ ...edits, [name]: changed });
+    const [current, shown] = [currentValues[name], draft.values[name]];
+    // The server does not return secrets, so an empty field means "unchanged" even if something was typed into it.
+    const change = (edit: string | string[]): void =>
+      draft.set(name, edit === "" && isSecret(setting) && isEmpty(current) ? current : edit);
     const label = humanize(name);
     const hint = [isRequired(setting) && "Required.", setting.description].filter(Boolean).join(" ");
     const currentItems = isStringList(current) ? current : [];
@@ -105,13 +114,13 @@ export function SettingsForm({
           key={name}
           label={label}
           hint={hint}
-          items={Array.isArray(edit) ? edit : currentItems}
+          items={isStringList(shown) ? shown : []}
           onChange={change}
         />
       );
     }
     const currentText = toText(current ?? (setting.type === "boolean" ? setting.default : ""));
-    const value = typeof edit === "string" ? edit : currentText;
+    const value = toText(shown ?? (setting.type === "boolean" ? setting.default : ""));
     if (setting.type === "boolean") {
       return (
         <div key={name}>
@@ -124,13 +133,13 @@ export function SettingsForm({
     if (choices) {
       // The stored value can be another spelling of a choice. It is empty only if the setting has no default.
       const initial = currentText || toText(setting.default);
-      const options = [...new Set([...(initial ? [] : [""]), ...choices.filter(Boolean), initial])];
+      const options = [...new Set([...(initial ? [] : [""]), ...choices.filter(Boolean), initial, value || initial])];
       return (
         <Select
           key={name}
           label={label}
           hint={hint}
-          value={typeof edit === "string" ? edit : initial}
+          value={value || (shown === current ? initial : "")}
           options={options.map((option) => [option, option === setting.default ? `${option} (default)` : option])}
           onValueChange={change}
         />

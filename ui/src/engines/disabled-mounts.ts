@@ -1,9 +1,9 @@
 // Disabled mounts that can be restored.
 
-import { type Data, listWithInfo, nullOnClientError, post } from "../api";
+import { type Data, listWithInfo, nullIfDenied, post } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { navigate } from "../router";
-import type { MountKind } from "./mounts";
+import { type MountKind, trimMountPath } from "./mounts";
 
 export interface DisabledMount {
   id: string;
@@ -24,7 +24,7 @@ export const mayRestoreMounts = async (): Promise<boolean> =>
 
 /** List the restorable mounts, most recently disabled first. Empty if the token may not list them. */
 export async function listDisabledMounts(): Promise<DisabledMount[]> {
-  const response = await nullOnClientError(listWithInfo<Data>(DELETIONS_PATH));
+  const response = await nullIfDenied(listWithInfo<Data>(DELETIONS_PATH));
   return Object.entries(response?.key_info ?? {})
     .filter(([, data]) => data.restorable_until)
     .map(([id, { mount, type, removed, restorable_until }]): DisabledMount => {
@@ -40,7 +40,7 @@ export async function restoreMount(
   { id, kind, path: originalPath }: DisabledMount,
   path = originalPath,
 ): Promise<void> {
-  const targetPath = `${path.trim().replace(/\/+$/, "")}/`;
+  const targetPath = `${trimMountPath(path)}/`;
   await post(`${DELETIONS_PATH}/${id}/restore`, targetPath === originalPath ? {} : { path: targetPath });
   navigate("engines", kind, targetPath);
 }

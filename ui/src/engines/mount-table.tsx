@@ -4,6 +4,7 @@ import { fetchCapabilities } from "../capabilities";
 import { DialogButton } from "../components/dialog-button";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { routeHref } from "../router";
 import { engineIcon, engineLabel } from "./engine-types";
@@ -24,7 +25,7 @@ export function MountTable({ kind }: { kind: MountKind }): JSX.Element {
     const may = await fetchCapabilities("sys/mounts/new", "sys/auth/new");
     const mayEnable = kind === "auth" ? may("sys/auth/new", "update", "sudo") : may("sys/mounts/new", "update");
     return { mayEnable, mounts: (await listMounts(kind)).filter(({ type }) => !BUILT_IN_TYPES.test(type)) };
-  }, []);
+  }, [kind]);
   const { title, add } = TEXT_BY_KIND[kind];
   return (
     <section>
@@ -39,17 +40,25 @@ export function MountTable({ kind }: { kind: MountKind }): JSX.Element {
       <QueryResult query={query}>
         {({ mounts }) =>
           mounts.length ? (
-            <ul class="list">
-              {mounts.map(({ path, type, description }) => (
-                <ListItem
-                  key={path}
-                  icon={kind === "auth" ? LogIn : (engineIcon(type) ?? KeyRound)}
-                  name={path}
-                  subtitle={[kind === "auth" ? type : engineLabel(type), description].filter(Boolean).join(", ")}
-                  href={routeHref("engines", kind, path)}
-                />
-              ))}
-            </ul>
+            <SearchableList
+              label={`Search ${title.toLowerCase()}`}
+              items={mounts}
+              textOf={({ path, type, description }) => `${path} ${type} ${description}`}
+            >
+              {(matches) => (
+                <ul class="list">
+                  {matches.map(({ path, type, description }) => (
+                    <ListItem
+                      key={path}
+                      icon={kind === "auth" ? LogIn : (engineIcon(type) ?? KeyRound)}
+                      name={path}
+                      subtitle={[kind === "auth" ? type : engineLabel(type), description].filter(Boolean).join(", ")}
+                      href={routeHref("engines", kind, path)}
+                    />
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
           ) : (
             <p class="quiet">None yet.</p>
           )

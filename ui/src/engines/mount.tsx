@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { encodePath, get, nullOnClientError, remove } from "../api";
+import { encodePath, get, nullIfDenied, nullOnStatus, remove } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Breadcrumbs } from "../components/breadcrumbs";
 import { ConfirmButton } from "../components/confirm-button";
@@ -31,22 +31,23 @@ export function MountPage({ path }: { path: string }): JSX.Element {
   const mountPath = path.slice(kind.length + 1);
   const sysPath = sysMountPath(kind, mountPath);
   const query = useQuery(async () => {
-    const mount = await nullOnClientError(fetchMountForPath(kind === "auth" ? `auth/${mountPath}` : mountPath));
+    const mount = await nullOnStatus(fetchMountForPath(kind === "auth" ? `auth/${mountPath}` : mountPath), 403, 404);
     if (mount?.path !== mountPath)
       throw new Error("This mount does not exist, or you do not have permission to use it.");
     const may = await fetchCapabilities(sysPath, `${sysPath}/tune`);
     const sudo = kind === "auth" ? ["sudo"] : [];
     return {
       mount,
-      tuneConfig: await nullOnClientError(get<TuneConfig>(`${encodePath(sysPath)}/tune`)),
+      tuneConfig: await nullIfDenied(get<TuneConfig>(`${encodePath(sysPath)}/tune`)),
       mayRestore: Boolean(mount.keep_deleted_for) && (await mayRestoreMounts()),
       mayTune: may(`${sysPath}/tune`, "update", ...sudo),
       mayDisable: may(sysPath, "delete", ...sudo),
     };
-  }, []);
+  }, [kind, mountPath, sysPath]);
   const disable = async (): Promise<void> => {
     await remove(encodePath(sysPath));
-    const [latest] = query.value?.mayRestore ? await listDisabledMounts() : [];
+    // The mount is disabled by now, so a failure must only take away the Undo button.
+    const [latest] = query.value?.mayRestore ? await listDisabledMounts().catch(() => []) : [];
     showToast(
       `${mountPath} disabled.`,
       latest?.kind === kind && latest.path === mountPath ? () => restoreMount(latest) : undefined,

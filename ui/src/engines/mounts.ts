@@ -29,3 +29,6 @@ export const fetchMountForPath = (path: string): Promise<Mount> =>
 /** Return the API path that manages a mount: `sys/mounts/PATH` or `sys/auth/PATH`. */
 export const sysMountPath = (kind: MountKind, path: string): string =>
   `sys/${kind === "auth" ? "auth" : "mounts"}/${path.replace(/\/$/, "")}`;
+
+/** Remove the spaces and slashes around a mount path that a user has typed. */
+export const trimMountPath = (path: string): string => path.replace(/^[\s/]+|[\s/]+$/g, "");

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { get, nullOnClientError, post } from "../api";
+import { create, encodePath, get, nullOnStatus } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
@@ -9,7 +9,7 @@ import { Select } from "../components/select";
 import { OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES } from "../login/methods";
 import { navigate } from "../router";
 import { engineLabel } from "./engine-types";
-import { type MountKind, sysMountPath } from "./mounts";
+import { type MountKind, sysMountPath, trimMountPath } from "./mounts";
 
 const DEFAULT_TYPES = { secret: "kv", auth: "userpass" };
 
@@ -20,13 +20,13 @@ export function EnableMountForm({ kind, onClose }: { kind: MountKind; onClose: (
   const [versioned, setVersioned] = useState(true);
   const [listed, setListed] = useState(true);
   const types = useQuery(
-    async () => (await nullOnClientError(get<Record<MountKind, string[]>>("sys/plugins/catalog")))?.[kind] ?? [],
-    [],
+    async () => (await nullOnStatus(get<Record<MountKind, string[]>>("sys/plugins/catalog"), 403, 404))?.[kind] ?? [],
+    [kind],
   );
   const mayBeListed = kind === "auth" && [...PASSWORD_METHOD_TYPES, ...OIDC_METHOD_TYPES].includes(type);
   const enable = async (): Promise<void> => {
-    const mountPath = (path || type).replace(/\/+$/, "");
-    await post(sysMountPath(kind, mountPath), {
+    const mountPath = trimMountPath(path) || type;
+    await create(encodePath(sysMountPath(kind, mountPath)), {
       type,
       description,
       options: type === "kv" ? { version: versioned ? "2" : "1" } : {},

@@ -1,11 +1,11 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
-import { post } from "../api";
+import { get, post } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { SaveForm } from "../components/save-form";
-import { formatDuration } from "../format";
+import { useDraft } from "../components/use-draft";
 import type { MountKind } from "./mounts";
+import { formatTtl } from "./ttl";
 
 export interface TuneConfig {
   description: string;
@@ -14,42 +14,42 @@ export interface TuneConfig {
   listing_visibility?: string;
 }
 
+const toFields = (config: TuneConfig) => ({
+  description: config.description,
+  default_lease_ttl: formatTtl(config.default_lease_ttl),
+  max_lease_ttl: formatTtl(config.max_lease_ttl),
+  listing_visibility: config.listing_visibility === "unauth" ? "unauth" : "",
+});
+
 /** Renders the form that tunes a mount's description, TTLs and listing visibility. */
 export function TuneForm({ path, config, kind }: { path: string; config: TuneConfig; kind: MountKind }): JSX.Element {
-  const [description, setDescription] = useState(config.description);
-  const [defaultTtl, setDefaultTtl] = useState("");
-  const [maxTtl, setMaxTtl] = useState("");
-  const wasListed = config.listing_visibility === "unauth";
-  const [listed, setListed] = useState(wasListed);
-  const save = async (): Promise<void> => {
-    await post(path, {
-      ...(description !== config.description ? { description } : {}),
-      ...(defaultTtl ? { default_lease_ttl: defaultTtl } : {}),
-      ...(maxTtl ? { max_lease_ttl: maxTtl } : {}),
-      ...(listed !== wasListed ? { listing_visibility: listed ? "unauth" : "" } : {}),
-    });
-  };
+  const draft = useDraft(toFields(config), {
+    read: async () => toFields(await get<TuneConfig>(path)),
+    write: (changes) =>
+      post(path, {
+        ...changes,
+        ...(changes.default_lease_ttl === "" ? { default_lease_ttl: "system" } : {}),
+        ...(changes.max_lease_ttl === "" ? { max_lease_ttl: "system" } : {}),
+      }),
+  });
   const leaseNoun = kind === "auth" ? "tokens" : "leases";
   return (
     <section>
       <h2>Settings</h2>
-      <SaveForm action={save}>
-        <Field label="Description" value={description} onValueChange={setDescription} />
+      <SaveForm action={draft.save}>
+        <Field label="Description" {...draft.bind("description")} />
         <Field
           label={`Default TTL of ${leaseNoun}`}
-          placeholder={formatDuration(config.default_lease_ttl)}
-          value={defaultTtl}
-          onValueChange={setDefaultTtl}
-          hint="For example, 30m, 8h or 7d."
+          {...draft.bind("default_lease_ttl")}
+          hint="For example, 30m, 8h or 7d. Clear a TTL to use the server's setting."
         />
-        <Field
-          label={`Maximum TTL of ${leaseNoun}`}
-          placeholder={formatDuration(config.max_lease_ttl)}
-          value={maxTtl}
-          onValueChange={setMaxTtl}
-        />
+        <Field label={`Maximum TTL of ${leaseNoun}`} {...draft.bind("max_lease_ttl")} />
         {kind === "auth" ? (
-          <Checkbox label="Show this method on the login page" checked={listed} onChange={setListed} />
+          <Checkbox
+            label="Show this method on the login page"
+            checked={draft.values.listing_visibility === "unauth"}
+            onChange={(isListed) => draft.set("listing_visibility", isListed ? "unauth" : "")}
+          />
         ) : null}
       </SaveForm>
     </section>

@@ -14,7 +14,7 @@ import { Table } from "../components/table";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SCHEDULED_RESTORE_PATH, SCHEDULED_SNAPSHOTS_PATH } from "../operations/paths";
-import { RestoredMachines } from "../operations/restored-machines";
+import { RestoreEffects } from "../operations/restore-effects";
 import { navigate } from "../router";
 
 const STEPS = [
@@ -56,7 +56,10 @@ export function RestoreGuide(): JSX.Element {
             The server has been restored to the snapshot from {formatDateTime(snapshot.time)}. You may have to log in
             again, using the password you had when the snapshot was taken.
           </p>
-          <p>Any access that was revoked after that time is valid again. Revoke those users and tokens once more.</p>
+          <p>
+            Any access that was revoked after that time is valid again. Revoke those users, tokens and certificates once
+            more.
+          </p>
           <Button label="Continue" kind="main" onClick={leave} />
         </Card>
       )}
@@ -145,7 +148,7 @@ function ConfirmForm({
         , including changes to secrets, users, passwords and permissions. The server keeps the current data in a file
         for 30 days, if it can.
       </p>
-      <RestoredMachines />
+      <RestoreEffects />
       <p class="quiet">
         The snapshot is <code>{file}</code> of the schedule {schedule}. After the restore, the schedule takes a new
         snapshot and may delete its oldest one.

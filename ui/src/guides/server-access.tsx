@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { apiRequest, encodePath, nullOnClientError } from "../api";
+import { apiRequest, encodePath, nullOnStatus } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { useQuery } from "../components/use-query";
 import { fetchServerCaMount } from "../identity/trust-notice";
@@ -26,8 +26,11 @@ export async function fetchServerCa(): Promise<string> {
   const mount = await fetchServerCaMount();
   if (!mount) return "";
   const path = `${encodePath(mount.replace(/\/*$/, "/"))}cert/ca_chain`;
-  const response = await nullOnClientError(
+  const response = await nullOnStatus(
     apiRequest<{ certificate: string }>("GET", path, undefined, { namespace: "" }),
+    400,
+    403,
+    404,
   );
   return response?.data.certificate.trim() ?? "";
 }

@@ -78,6 +78,9 @@ export function AuditRequestsCard(): JSX.Element {
                   <Button label="Show more" onClick={() => setLimit(Math.min(4 * limit, MAX_LIMIT))} />
                 </p>
               ) : null}
+              {requests.length === MAX_LIMIT ? (
+                <p class="quiet">These are the latest {MAX_LIMIT} requests. Enter a path to find older ones.</p>
+              ) : null}
             </>
           ) : (
             <p class="quiet">No matching requests.</p>

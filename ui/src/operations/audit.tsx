@@ -28,6 +28,7 @@ export function AuditPage(): JSX.Element {
     <DialogButton label="New audit device" icon={Plus} kind={kind}>
       {(close) => (
         <NewAuditDeviceForm
+          takenPaths={query.value?.devices.map(([path]) => path) ?? []}
           onClose={close}
           onCreated={() => {
             close();

@@ -1,8 +1,9 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, post } from "../api";
+import { create, encodePath } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { PATH_NAME_FIELD } from "../components/name-field";
 import { Select } from "../components/select";
 import { AUDIT_DEVICES_PATH } from "./paths";
 
@@ -42,27 +43,38 @@ const DEVICE_TYPES: Record<
 };
 const ROTATE_AFTER_BYTES = 100 * 2 ** 20;
 
+function unusedName(type: string, takenPaths: string[]): string {
+  let name = type;
+  for (let number = 2; takenPaths.includes(`${name}/`); number++) name = `${type}-${number}`;
+  return name;
+}
+
 export function NewAuditDeviceForm({
+  takenPaths,
   onCreated,
   onClose,
 }: {
+  /** The paths of the existing devices, which end in a slash. */
+  takenPaths: string[];
   onCreated: () => void;
   onClose: () => void;
 }): JSX.Element {
   const [type, setType] = useState("file");
   const [target, setTarget] = useState("");
+  const [name, setName] = useState("");
+  const suggestedName = unusedName(type, takenPaths);
   const { option, label, defaultValue, hint } = DEVICE_TYPES[type] as (typeof DEVICE_TYPES)[string];
-  const create = async (): Promise<void> => {
+  const enable = async (): Promise<void> => {
     // Rotate the file: if the disk fills up, the server rejects the requests that it cannot audit.
     const rotation = type === "file" ? { rotate_bytes: String(ROTATE_AFTER_BYTES), rotate_max_files: "10" } : {};
-    await post(`${AUDIT_DEVICES_PATH}/${encodePath(type)}`, {
+    await create(`${AUDIT_DEVICES_PATH}/${encodePath(name.trim() || suggestedName)}`, {
       type,
-      options: { [option]: target || defaultValue, ...rotation },
+      options: { [option]: target.trim() || defaultValue, ...rotation },
     });
     onCreated();
   };
   return (
-    <Form action={create} submitLabel="Create" onCancel={onClose}>
+    <Form action={enable} submitLabel="Create" onCancel={onClose}>
       <Select
         label="Destination"
         value={type}
@@ -76,6 +88,14 @@ export function NewAuditDeviceForm({
         value={target}
         onValueChange={setTarget}
         hint={hint}
+      />
+      <Field
+        label="Name"
+        {...PATH_NAME_FIELD}
+        required={false}
+        placeholder={suggestedName}
+        value={name}
+        onValueChange={setName}
       />
     </Form>
   );

@@ -8,7 +8,7 @@ import { Form } from "../components/form";
 import { WarningList } from "../components/warning-list";
 import { formatDateTime, formatTimeAgo } from "../format";
 import { SNAPSHOT_PATH } from "./paths";
-import { RestoredMachines } from "./restored-machines";
+import { RestoreEffects } from "./restore-effects";
 import { readSnapshotTime } from "./snapshot-time";
 
 interface SnapshotFile {
@@ -40,6 +40,10 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
         <p role="status">
           The server has been restored to {stateDescription}. You may have to log in again, using the password you had
           when the snapshot was taken.
+        </p>
+        <p>
+          Any access that was revoked after that time is valid again. Revoke those users, tokens and certificates once
+          more.
         </p>
         <WarningList warnings={effects} />
         <div class="buttons">
@@ -80,7 +84,7 @@ function RestoreSnapshotForm({ onClose }: { onClose: () => void }): JSX.Element 
           confirm.
         </p>
       )}
-      {snapshot && <RestoredMachines />}
+      {snapshot && <RestoreEffects />}
     </Form>
   );
 }

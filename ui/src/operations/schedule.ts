@@ -1,7 +1,6 @@
 // API calls for automated snapshot schedules.
 
-import { encodePath, get, listKeys, post, remove } from "../api";
-import { requireAbsent } from "../guides/changes";
+import { create, encodePath, get, listKeys, post, remove } from "../api";
 import { SNAPSHOT_CONFIG_PATH } from "./paths";
 
 const SNAPSHOT_STATUS_PATH = "sys/storage/raft/snapshot-auto/status";
@@ -27,11 +26,14 @@ export interface Schedule {
   snapshot_start: string;
 }
 
+export const readScheduleConfig = (name: string): Promise<Schedule> =>
+  get(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`);
+
 /** List the snapshot schedules, each with its status. */
 export async function listSchedules(): Promise<Schedule[]> {
   const readSchedule = async (name: string): Promise<Schedule> => {
     const [config, status] = await Promise.all([
-      get<Schedule>(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`),
+      readScheduleConfig(name),
       get<Schedule>(`${SNAPSHOT_STATUS_PATH}/${encodePath(name)}`),
     ]);
     return { ...config, ...status, name };
@@ -39,14 +41,13 @@ export async function listSchedules(): Promise<Schedule[]> {
   return Promise.all((await listKeys(SNAPSHOT_CONFIG_PATH)).map(readSchedule));
 }
 
-/** Create or update a schedule. `settings` uses the API's field names. */
+/** Update a schedule. `settings` uses the API's field names. */
 export const writeSchedule = async (name: string, settings: Record<string, string>): Promise<void> =>
   void (await post(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, settings));
 
 /** Create a schedule whose files are named after it. Throws if the name is in use. */
 export async function createSchedule(name: string, settings: Record<string, string>): Promise<void> {
-  await requireAbsent(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, `The schedule ${name}`);
-  await writeSchedule(name, { ...settings, file_prefix: name });
+  await create(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`, { ...settings, file_prefix: name });
 }
 
 /** Take a snapshot now, which the server does for a write without settings. */

@@ -1,6 +1,6 @@
 import { Lock } from "lucide-preact";
 import type { JSX } from "preact";
-import { apiRequest, get } from "../api";
+import { apiRequest, get, nullOnStatus } from "../api";
 import { fetchCapabilities } from "../capabilities";
 import { Card } from "../components/card";
 import { ConfirmButton } from "../components/confirm-button";
@@ -11,11 +11,22 @@ import { useQuery } from "../components/use-query";
 import type { SealStatus } from "../dashboard/seal-status";
 import { SEAL_PATH } from "./paths";
 
+/** Check whether other nodes may be serving the same data. Without permission to list them, assume that they are. */
+async function hasOtherNodes(): Promise<boolean> {
+  if (!(await get<{ ha_enabled: boolean }>("sys/leader")).ha_enabled) return false;
+  const status = await nullOnStatus(get<{ nodes: unknown[] }>("sys/ha-status"), 403, 404, 503);
+  return status?.nodes.length !== 1;
+}
+
 /** Shows the seal status and a button that seals the server. */
 export function SealPage(): JSX.Element {
   const query = useQuery(async () => {
-    const [status, may] = await Promise.all([get<SealStatus>("sys/seal-status"), fetchCapabilities(SEAL_PATH)]);
-    return { status, maySeal: may(SEAL_PATH, "update", "sudo") };
+    const [status, may, isCluster] = await Promise.all([
+      get<SealStatus>("sys/seal-status"),
+      fetchCapabilities(SEAL_PATH),
+      hasOtherNodes(),
+    ]);
+    return { status, isCluster, maySeal: may(SEAL_PATH, "update", "sudo") };
   }, []);
   const seal = async (): Promise<void> => {
     await apiRequest("PUT", SEAL_PATH);
@@ -28,7 +39,7 @@ export function SealPage(): JSX.Element {
         description="A sealed server does not serve requests. Its data stays encrypted, even for someone with access to the disk."
       />
       <QueryResult query={query}>
-        {({ status, maySeal }) => {
+        {({ status, isCluster, maySeal }) => {
           const isShamir = !status.recovery_seal;
           const keyKind = isShamir ? "unseal key" : "recovery key";
           const requiredKeys = status.t === 1 ? `the ${keyKind}` : `${status.t} of the ${status.n} ${keyKind}s`;
@@ -42,14 +53,25 @@ export function SealPage(): JSX.Element {
                   ["Storage", status.storage_type],
                 ]}
               />
-              <p>
-                Seal the server immediately if you suspect a breach. Applications will not be able to get secrets until{" "}
-                {unsealCondition}.
-              </p>
+              {isCluster ? (
+                <p>
+                  <strong>This seals only the node that receives the request.</strong> The other nodes of the cluster
+                  keep serving secrets. If you suspect a breach, seal each node at its own address, or stop its process.
+                </p>
+              ) : (
+                <p>
+                  Seal the server immediately if you suspect a breach. Applications will not be able to get secrets
+                  until {unsealCondition}.
+                </p>
+              )}
               {maySeal ? (
                 <ConfirmButton
-                  label="Seal the server"
-                  question={`The server will be unavailable until ${unsealCondition}.`}
+                  label={isCluster ? "Seal this node" : "Seal the server"}
+                  question={
+                    isCluster
+                      ? `This node will be unavailable until ${unsealCondition}. The other nodes stay unsealed.`
+                      : `The server will be unavailable until ${unsealCondition}.`
+                  }
                   action={seal}
                 />
               ) : null}

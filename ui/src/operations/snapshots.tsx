@@ -56,6 +56,7 @@ export function SnapshotsPage(): JSX.Element {
           onClose={close}
           onSaved={query.reload}
           suggestedName={query.value?.schedules.length ? "" : "daily"}
+          suggestedDirectory={query.value?.schedules.find(({ storage_type }) => storage_type === "local")?.path_prefix}
         />
       )}
     </DialogButton>

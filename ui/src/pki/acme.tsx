@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, encodePath, get, listKeys, nullOnClientError, post } from "../api";
+import { type Data, encodePath, get, listKeys, nullIfDenied, post } from "../api";
 import { BASE_URL } from "../base-url";
 import { fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
@@ -29,27 +29,32 @@ const ROLE_POLICY_PREFIX = "role:";
 /** Shows a PKI mount's ACME status and directory URL, with controls to enable or disable ACME. */
 export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion: number }): JSX.Element | null {
   const [configPath, clusterPath] = [`${mount}config/acme`, `${mount}config/cluster`];
-  const query = useQuery(async () => {
-    const [settings, clusterConfig, roles, may] = await Promise.all([
-      nullOnClientError(get<AcmeConfig>(encodePath(configPath))),
-      nullOnClientError(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
-      nullOnClientError(listKeys(`${encodePath(mount)}roles`)),
-      fetchCapabilities(configPath, clusterPath),
-    ]);
-    const path = (clusterConfig?.path || clusterConfig?.default_path)?.replace(/\/+$/, "") ?? "";
-    return {
-      settings,
-      path,
-      roles: roles ?? [],
-      mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
-    };
-  }, [rolesVersion]);
+  const query = useQuery(
+    async () => {
+      const [settings, clusterConfig, roles, may] = await Promise.all([
+        nullIfDenied(get<AcmeConfig>(encodePath(configPath))),
+        nullIfDenied(get<{ path?: string; default_path?: string }>(encodePath(clusterPath))),
+        nullIfDenied(listKeys(`${encodePath(mount)}roles`)),
+        fetchCapabilities(configPath, clusterPath),
+      ]);
+      // Null if it is unknown, so that enabling ACME never replaces a path that the user may not read.
+      const path = clusterConfig && (clusterConfig.path || clusterConfig.default_path || "").replace(/\/+$/, "");
+      return {
+        settings,
+        path,
+        roles,
+        mayChange: may(configPath, "update") && (path !== "" || may(clusterPath, "update")),
+      };
+    },
+    [mount, configPath, clusterPath],
+    rolesVersion,
+  );
   const saveConfig = async (settings: Data): Promise<void> => {
     await post(encodePath(configPath), settings);
     query.reload();
   };
-  const enableAcme = async (role: string, addresses: string[]): Promise<void> => {
-    if (!query.value?.path) {
+  const enableAcme = async (role: string): Promise<void> => {
+    if (query.value?.path === "") {
       const namespace = session.namespace && `${session.namespace.replace(/\/$/, "")}/`;
       await post(encodePath(clusterPath), {
         path: `${BASE_URL}/v1/${encodePath(namespace + mount).replace(/\/$/, "")}`,
@@ -59,7 +64,6 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
       enabled: true,
       allowed_roles: [role],
       default_directory_policy: "", // removes an earlier choice, so that the directory uses the allowed role
-      allowed_addresses: addresses,
     });
   };
   return (
@@ -87,7 +91,7 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
                 <DescriptionList
                   items={[
                     ["ACME", <Badge kind="good">on</Badge>],
-                    ["ACME directory URL", <code>{`${path}/acme/directory`}</code>],
+                    ["ACME directory URL", path ? <code>{`${path}/acme/directory`}</code> : null],
                     [
                       "Role",
                       settings.default_directory_policy.startsWith(ROLE_POLICY_PREFIX)
@@ -96,13 +100,21 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
                     ],
                   ]}
                 />
-                <CaddyFiles directory={`${path}/acme/directory`} />
-                {mayChange ? <AddressesForm saved={settings.allowed_addresses} action={saveConfig} /> : null}
+                {path ? <CaddyFiles directory={`${path}/acme/directory`} /> : null}
+                {mayChange ? <AddressesForm path={encodePath(configPath)} saved={settings.allowed_addresses} /> : null}
               </>
             ) : !mayChange ? (
               <p class="quiet">ACME is disabled.</p>
+            ) : !roles ? (
+              <p class="quiet">ACME is disabled. To enable it here, you need permission to list the roles.</p>
             ) : roles.length ? (
-              <EnableAcmeForm key={roles.join()} roles={roles} saved={settings.allowed_addresses} action={enableAcme} />
+              <EnableAcmeForm
+                key={roles.join()}
+                roles={roles}
+                path={encodePath(configPath)}
+                saved={settings.allowed_addresses}
+                action={enableAcme}
+              />
             ) : (
               <p class="quiet">Create a role first. The role defines which names ACME clients can request.</p>
             )}
@@ -131,23 +143,25 @@ function CaddyFiles({ directory }: { directory: string }): JSX.Element {
   );
 }
 
-function AddressesForm({ saved, action }: { saved: string[]; action: (settings: Data) => Promise<void> }): JSX.Element {
-  const [addresses, fields] = useAllowedAddresses(saved);
-  return <SaveForm action={() => action({ allowed_addresses: addresses })}>{fields}</SaveForm>;
+function AddressesForm({ path, saved }: { path: string; saved: string[] }): JSX.Element {
+  const [save, fields] = useAllowedAddresses(path, saved);
+  return <SaveForm action={save}>{fields}</SaveForm>;
 }
 
 interface EnableProps {
   roles: string[];
+  /** The API path of the ACME settings. */
+  path: string;
   /** The stored `allowed_addresses`. */
   saved: string[];
-  action: (role: string, addresses: string[]) => Promise<void>;
+  action: (role: string) => Promise<void>;
 }
 
-function EnableAcmeForm({ roles, saved, action }: EnableProps): JSX.Element {
-  const [addresses, fields] = useAllowedAddresses(saved);
+function EnableAcmeForm({ roles, path, saved, action }: EnableProps): JSX.Element {
+  const [saveAddresses, fields] = useAllowedAddresses(path, saved);
   const [role, setRole] = useState(roles.find((name) => name !== DEVICE_ROLE) ?? roles[0] ?? "");
   return (
-    <Form submitLabel="Enable ACME" secondary action={() => action(role, addresses)}>
+    <Form submitLabel="Enable ACME" secondary action={() => saveAddresses().then(() => action(role))}>
       <Select label="Role" value={role} options={roles.map((name) => [name, name])} onValueChange={setRole} />
       {fields}
     </Form>

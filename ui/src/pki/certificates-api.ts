@@ -1,6 +1,6 @@
 // API calls for the certificates that a PKI mount has stored.
 
-import { encodePath, listKeys, listWithInfo } from "../api";
+import { encodePath, listKeys, listWithInfo, nullIfDenied } from "../api";
 import { secondsUntil } from "../format";
 
 export interface Certificate {
@@ -10,7 +10,7 @@ export interface Certificate {
   names: string;
   notBefore: string;
   notAfter: string;
-  /** Null if the revoked certificates could not be listed, usually for lack of permission. */
+  /** Null if the user may not list the revoked certificates. */
   revoked: boolean | null;
 }
 
@@ -22,12 +22,12 @@ interface CertificateInfo {
 }
 
 const PAGE_SIZE = 500;
-const MAX_CERTIFICATES = 10_000;
+export const MAX_CERTIFICATES = 10_000;
 
 /** List a mount's certificates, up to MAX_CERTIFICATES, sorted by earliest expiry. */
 export async function listCertificates(mount: string): Promise<Certificate[]> {
   const path = `${encodePath(mount)}certs`;
-  const revokedSerials = await listKeys(`${path}/revoked`).catch(() => null);
+  const revokedSerials = await nullIfDenied(listKeys(`${path}/revoked`));
   const revoked = revokedSerials && new Set(revokedSerials);
   const certificates: Certificate[] = [];
   for (let after = ""; certificates.length < MAX_CERTIFICATES;) {
@@ -57,7 +57,10 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
 /** The final fraction of its lifetime in which a certificate is overdue. Automated clients renew earlier. */
 const RENEWAL_WINDOW_FRACTION = 1 / 6;
 
-/** Return the valid certificates that are close to expiry and have no newer replacement. */
+/** How long a certificate stays overdue after it has expired. Its host may have been retired, so this must end. */
+const MAX_OVERDUE_MS = 30 * 86_400_000;
+
+/** Return the certificates that are close to expiry or have just expired, and have no newer replacement. */
 export function dueForRenewal(certificates: Certificate[]): Certificate[] {
   const latestExpiryByNames = new Map<string, number>();
   for (const { names, notAfter, revoked } of certificates) {
@@ -65,12 +68,13 @@ export function dueForRenewal(certificates: Certificate[]): Certificate[] {
   }
   return certificates.filter(({ names, notBefore, notAfter, revoked }) => {
     const remainingMs = secondsUntil(notAfter) * 1000;
+    const lifetimeMs = Date.parse(notAfter) - Date.parse(notBefore);
     const isLatest = !names || latestExpiryByNames.get(names) === Date.parse(notAfter);
     return (
       !revoked &&
       isLatest &&
-      remainingMs > 0 &&
-      remainingMs < (Date.parse(notAfter) - Date.parse(notBefore)) * RENEWAL_WINDOW_FRACTION
+      remainingMs > -Math.min(lifetimeMs, MAX_OVERDUE_MS) &&
+      remainingMs < lifetimeMs * RENEWAL_WINDOW_FRACTION
     );
   });
 }

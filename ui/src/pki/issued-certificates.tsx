@@ -1,7 +1,7 @@
 import { BadgeCheck, Ban, Download, Plus, Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, hasStatus, listKeys, listWithInfo, nullOnClientError, post } from "../api";
+import { encodePath, get, hasStatus, listKeys, listWithInfo, nullIfDenied, post } from "../api";
 import { fetchAclRules, fetchCapabilities } from "../capabilities";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
@@ -12,6 +12,7 @@ import { DialogButton } from "../components/dialog-button";
 import { saveTextAsFile } from "../components/download";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { RelativeTime } from "../components/relative-time";
 import { showErrorToast, showToast } from "../components/toast";
@@ -21,7 +22,7 @@ import { fetchServerSerials } from "../identity/trust-notice";
 import { routeHref } from "../router";
 import { session } from "../session";
 import { DEVICE_ROLE, summarizeRole } from "./ca-api";
-import { type Certificate, listCertificates } from "./certificates-api";
+import { type Certificate, listCertificates, MAX_CERTIFICATES } from "./certificates-api";
 import { DeviceCertificateForm } from "./device-certificate";
 import { NewCertificateForm } from "./new-certificate";
 import { PkiSetupWizard } from "./setup-wizard";
@@ -49,8 +50,8 @@ async function fetchMountOverview(mount: string) {
       `${mount}root/generate/internal`,
       `${mount}issue/${DEVICE_ROLE}`,
     ),
-    nullOnClientError(listWithInfo<{ serial_number: string }>(`${path}issuers`)),
-    nullOnClientError(listKeys(`${path}roles`)),
+    nullIfDenied(listWithInfo<{ serial_number: string }>(`${path}issuers`)),
+    nullIfDenied(listKeys(`${path}roles`)),
     session.namespace ? [] : fetchServerSerials(mount),
   ]);
   const roles = listedRoles ?? (await rolesFromAclRules(mount));
@@ -70,6 +71,7 @@ async function fetchMountOverview(mount: string) {
     isOwn: ({ serial }: Certificate) => serverSerials.some((own) => own === serial),
     certificates: (certificates ?? []).filter(({ serial }) => !issuerSerials.includes(serial)),
     mayList: certificates !== null,
+    isTruncated: (certificates?.length ?? 0) >= MAX_CERTIFICATES,
     mayRevoke: may(`${mount}revoke`, "update"),
     // The first one is the default for a server's certificate.
     roles: summaries.sort((a, b) => Number(a.isForDevices) - Number(b.isForDevices)),
@@ -86,7 +88,7 @@ async function fetchMountOverview(mount: string) {
 /** Lists the certificates of a PKI mount, with actions to issue, download and revoke. */
 export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   const [showInactive, setShowInactive] = useState(false);
-  const query = useQuery(() => fetchMountOverview(mount), []);
+  const query = useQuery(() => fetchMountOverview(mount), [mount]);
   const download = async ({ serial, name }: Certificate): Promise<void> => {
     saveTextAsFile(
       (await get<{ certificate: string }>(`${encodePath(mount)}cert/${serial}`)).certificate,
@@ -100,7 +102,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
   };
   return (
     <QueryResult query={query}>
-      {({ isOwn, certificates, mayList, mayRevoke, roles, mayIssueForDevices, incomplete }) => {
+      {({ isOwn, certificates, mayList, isTruncated, mayRevoke, roles, mayIssueForDevices, incomplete }) => {
         const visible = showInactive
           ? certificates
           : certificates.filter((certificate) => !isRevokedOrExpired(certificate));
@@ -141,6 +143,12 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
                 <code>{mount}certs/revoked</code>.
               </p>
             ) : null}
+            {isTruncated ? (
+              <p role="status">
+                This list has only {MAX_CERTIFICATES} of the certificates. To remove expired ones, run{" "}
+                <code>caveau write {mount}tidy tidy_cert_store=true</code>.
+              </p>
+            ) : null}
             {certificates.some(isRevokedOrExpired) ? (
               <Checkbox
                 label="Show expired and revoked certificates"
@@ -149,36 +157,44 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
               />
             ) : null}
             {visible.length ? (
-              <VirtualList label={`Certificates in ${mount}`} items={visible}>
-                {(certificate, attributes) => (
-                  <ListItem
-                    icon={BadgeCheck}
-                    name={isOwn(certificate) ? "This server" : certificate.name}
-                    isTranslatable={isOwn(certificate)}
-                    subtitle={isOwn(certificate) ? "Renewed automatically before it expires" : certificate.serial}
-                    {...attributes}
-                  >
-                    <Badge kind={certificate.revoked ? "bad" : undefined}>
-                      {certificate.revoked ? "revoked" : <RelativeTime time={certificate.notAfter} warn />}
-                    </Badge>
-                    <Button
-                      label={`Download the certificate for ${certificate.name}`}
-                      icon={Download}
-                      iconOnly
-                      kind="bare"
-                      onClick={() => void download(certificate).catch(showErrorToast)}
-                    />
-                    {mayRevoke && !isOwn(certificate) && !isRevokedOrExpired(certificate) ? (
-                      <ConfirmButton
-                        label="Revoke"
-                        icon={Ban}
-                        question={`Revoke the certificate for ${certificate.name}? This cannot be undone.`}
-                        action={() => revoke(certificate)}
-                      />
-                    ) : null}
-                  </ListItem>
+              <SearchableList
+                label={`Search the certificates in ${mount}`}
+                items={visible}
+                textOf={({ names, serial }) => `${names} ${serial}`}
+              >
+                {(matches) => (
+                  <VirtualList label={`Certificates in ${mount}`} items={matches}>
+                    {(certificate, attributes) => (
+                      <ListItem
+                        icon={BadgeCheck}
+                        name={isOwn(certificate) ? "This server" : certificate.name}
+                        isTranslatable={isOwn(certificate)}
+                        subtitle={isOwn(certificate) ? "Renewed automatically before it expires" : certificate.serial}
+                        {...attributes}
+                      >
+                        <Badge kind={certificate.revoked ? "bad" : undefined}>
+                          {certificate.revoked ? "revoked" : <RelativeTime time={certificate.notAfter} warn />}
+                        </Badge>
+                        <Button
+                          label={`Download the certificate for ${certificate.name}`}
+                          icon={Download}
+                          iconOnly
+                          kind="bare"
+                          onClick={() => void download(certificate).catch(showErrorToast)}
+                        />
+                        {mayRevoke && !isOwn(certificate) && !isRevokedOrExpired(certificate) ? (
+                          <ConfirmButton
+                            label="Revoke"
+                            icon={Ban}
+                            question={`Revoke the certificate for ${certificate.name}? This cannot be undone.`}
+                            action={() => revoke(certificate)}
+                          />
+                        ) : null}
+                      </ListItem>
+                    )}
+                  </VirtualList>
                 )}
-              </VirtualList>
+              </SearchableList>
             ) : incomplete ? null : (
               <p class="quiet">
                 {mayList

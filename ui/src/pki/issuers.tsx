@@ -25,7 +25,7 @@ export function IssuersCard({ mount }: { mount: string }): JSX.Element {
       mayCreate: may(`${mount}root/generate/internal`, "update"),
       maySetDefault: may(`${mount}config/issuers`, "update"),
     };
-  }, []);
+  }, [mount]);
   const download = async ({ id, name }: Issuer): Promise<void> => {
     saveTextAsFile((await get<{ certificate: string }>(`${path}issuer/${id}/json`)).certificate, `${name}.pem`);
   };

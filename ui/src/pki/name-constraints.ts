@@ -1,6 +1,6 @@
 // The domains to which a CA is restricted (RFC 5280, section 4.2.1.10). They only guide the user: the server enforces them.
 
-import { encodePath, get, nullOnClientError } from "../api";
+import { encodePath, get, nullOnStatus } from "../api";
 
 const EXTENSIONS_TAG = 0xa3;
 const PERMITTED_SUBTREES_TAG = 0xa0;
@@ -42,7 +42,7 @@ function permittedDomains(pem: string): string[] {
 
 /** Return the domains to which a mount's default issuer is restricted. An empty list permits all domains. */
 export async function fetchPermittedDomains(mount: string): Promise<string[]> {
-  const response = await nullOnClientError(get<{ certificate: string }>(`${encodePath(mount)}cert/ca`));
+  const response = await nullOnStatus(get<{ certificate: string }>(`${encodePath(mount)}cert/ca`), 400, 404); // no issuer yet
   return permittedDomains(response?.certificate ?? "");
 }
 

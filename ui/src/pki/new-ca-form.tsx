@@ -4,7 +4,8 @@ import { Checkbox } from "../components/checkbox";
 import { Collapsible } from "../components/collapsible";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
-import { createRootCa, guessDomain, parseDomains } from "./ca-api";
+import { trimMountPath } from "../engines/mounts";
+import { createRootCa, guessDomain, isIpAddress, parseDomains } from "./ca-api";
 
 interface Props {
   /** The PKI mount to use. If omitted, the user enters a mount path. */
@@ -23,8 +24,11 @@ export function NewCaForm({ mount, domain: suggestedDomain, onCreated }: Props):
   const [ttl, setTtl] = useState("3650d");
   const [path, setPath] = useState(mount ?? "pki");
   const create = async (): Promise<void> => {
-    await createRootCa({ mount: path, name, domains: constrained ? parseDomains(domain) : [], ttl });
-    onCreated(`${path.replace(/\/*$/, "")}/`, domain);
+    const domains = parseDomains(domain);
+    if (!domains.length || domains.some(isIpAddress))
+      throw new Error("Enter a domain, such as home.lan, and not an IP address.");
+    await createRootCa({ mount: path, name, domains: constrained ? domains : [], ttl });
+    onCreated(`${trimMountPath(path)}/`, domain);
   };
   return (
     <Form action={create} submitLabel="Create CA">

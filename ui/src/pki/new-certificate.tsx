@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, hasStatus, nullOnClientError, post } from "../api";
+import { encodePath, hasStatus, nullOnStatus, post } from "../api";
 import { Button } from "../components/button";
 import { DownloadLink } from "../components/download";
 import { Field } from "../components/field";
@@ -8,7 +8,7 @@ import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { parseNameList } from "../format";
 import { useUnsavedChangesWarning } from "../router";
-import type { PkiRole } from "./ca-api";
+import { isIpAddress, readRole } from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
 import { fetchPermittedDomains, isPermitted, suggestCaDomain } from "./name-constraints";
 
@@ -44,8 +44,8 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   const explainRejection = async (error: unknown): Promise<never> => {
     const permitted = hasStatus(error, 400) ? await fetchPermittedDomains(mount) : [];
     const host = name.trim().toLowerCase();
-    if (host.includes(".") && !isPermitted(host, permitted)) {
-      const settings = await nullOnClientError(get<PkiRole>(`${encodePath(mount)}roles/${encodeURIComponent(role)}`));
+    if (host.includes(".") && !isIpAddress(host) && !isPermitted(host, permitted)) {
+      const settings = await nullOnStatus(readRole(mount, role), 403, 404);
       setForbidden({ domain: suggestCaDomain(host, settings?.allowed_domains ?? []), permitted });
     }
     throw error;
@@ -53,12 +53,12 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   const create = async (): Promise<void> => {
     setForbidden(null);
     const response = await post<IssueResponse>(`${encodePath(mount)}issue/${encodeURIComponent(role)}`, {
-      common_name: name,
+      common_name: name.trim(),
       ip_sans: parseNameList(addresses),
       ...(ttl ? { ttl } : {}),
     }).catch(explainRejection);
     setFiles({
-      name,
+      name: name.trim(),
       chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
       key: response.private_key,
     });

@@ -4,8 +4,20 @@ import { Checkbox } from "../components/checkbox";
 import { Collapsible } from "../components/collapsible";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { PATH_NAME_FIELD } from "../components/name-field";
 import { Select } from "../components/select";
-import { DEVICE_ROLE, formatTtl, parseDomains, type PkiRole, writeRole } from "./ca-api";
+import { useDraft } from "../components/use-draft";
+import {
+  createRole,
+  DEVICE_ROLE,
+  isIpAddress,
+  parseDomains,
+  type PkiRole,
+  readRole,
+  type RoleSettings,
+  toRoleSettings,
+  updateRole,
+} from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
 import { fetchPermittedDomains, isPermitted } from "./name-constraints";
 
@@ -26,44 +38,53 @@ interface Props {
 
 /** Renders the form that creates or edits a PKI role. */
 export function RoleForm({ mount, role, domain = "", isForDevices, onSaved }: Props): JSX.Element {
-  const [name, setName] = useState(role?.name ?? (isForDevices ? DEVICE_ROLE : "servers"));
-  const [allowedDomains, setAllowedDomains] = useState(role?.allowed_domains.join(", ") ?? domain);
-  const [ttl, setTtl] = useState(role ? formatTtl(role.max_ttl) : "365d");
-  const [allowIpSans, setAllowIpSans] = useState(role?.allow_ip_sans ?? false);
-  const [keyType, setKeyType] = useState(role?.key_type ?? "ec");
+  const [name, setName] = useState(isForDevices ? DEVICE_ROLE : "servers");
   const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
-  const save = async (): Promise<void> => {
-    const domains = parseDomains(allowedDomains);
-    const permitted = role ? [] : await fetchPermittedDomains(mount); // an existing role may use another issuer
-    const outside = domains.find((each) => !isPermitted(each, permitted) && !isPermitted(`host.${each}`, permitted));
+  const newSettings = { domains: domain, ttl: "365d", allowIpSans: false, keyType: "ec" };
+  const draft = useDraft<RoleSettings & { stored?: PkiRole }>(role ? toRoleSettings(role) : newSettings, {
+    read: async () => {
+      const stored = await readRole(mount, role?.name ?? "");
+      return { ...toRoleSettings(stored), stored };
+    },
+    write: (changes, { stored }) => updateRole(mount, stored as PkiRole, changes),
+  });
+  const { domains, allowIpSans, keyType } = draft.values;
+  // Only a new role is checked, because an existing one may use another issuer.
+  const create = async (): Promise<void> => {
+    const names = parseDomains(domains).filter((each) => !isIpAddress(each));
+    const permitted = await fetchPermittedDomains(mount);
+    const outside = names.find((each) => !isPermitted(each, permitted) && !isPermitted(`host.${each}`, permitted));
     setForbidden(outside ? { domain: outside, permitted } : null);
     if (outside) return;
-    await writeRole(mount, name, { domains, allowIpSans, keyType, ttl, isForDevices }, role);
+    await createRole(mount, name.trim(), draft.values, isForDevices);
     onSaved();
   };
+  const save = role ? () => draft.save().then(onSaved) : create;
   const keyOptions = KEY_TYPES.some(([type]) => type === keyType)
     ? KEY_TYPES
     : [...KEY_TYPES, [keyType, keyType] as const];
   return (
     <Form action={save} submitLabel={role ? "Save" : "Create role"}>
-      {role ? null : <Field label="Name" required value={name} onValueChange={setName} />}
+      {role ? null : <Field label="Name" {...PATH_NAME_FIELD} value={name} onValueChange={setName} />}
       <Field
         label="Domains"
-        required
-        value={allowedDomains}
-        onValueChange={setAllowedDomains}
+        required={!role}
+        {...draft.bind("domains")}
         hint="The role can issue certificates for these domains and their subdomains, such as home.lan for nas.home.lan."
       />
       {forbidden ? <ForbiddenDomainNotice {...forbidden} /> : null}
       <Field
         label="Lifetime"
-        value={ttl}
-        onValueChange={setTtl}
+        {...draft.bind("ttl")}
         hint="The maximum validity of the role's certificates, such as 90d."
       />
       <Collapsible label="More settings">
-        <Checkbox label="Allow IP addresses" checked={allowIpSans} onChange={setAllowIpSans} />
-        <Select label="Key type" value={keyType} options={keyOptions} onValueChange={setKeyType} />
+        <Checkbox
+          label="Allow IP addresses"
+          checked={allowIpSans}
+          onChange={(allowed) => draft.set("allowIpSans", allowed)}
+        />
+        <Select label="Key type" options={keyOptions} {...draft.bind("keyType")} />
       </Collapsible>
     </Form>
   );

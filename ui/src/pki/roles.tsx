@@ -7,6 +7,7 @@ import { ConfirmButton } from "../components/confirm-button";
 import { DialogButton } from "../components/dialog-button";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { formatDuration } from "../format";
@@ -30,7 +31,7 @@ export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () =
       mayWrite: may(`${mount}roles/new`, "update"),
       mayDelete: may(`${mount}roles/new`, "delete"),
     };
-  }, []);
+  }, [mount]);
   const handleSaved = (close: () => void): void => {
     close();
     showToast("Role saved.");
@@ -58,25 +59,29 @@ export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () =
           }
         >
           {roles.length ? (
-            <ul class="list">
-              {roles.map((role) => (
-                <ListItem key={role.name} icon={FileBadge} name={role.name} subtitle={describeRole(role)}>
-                  {mayWrite ? (
-                    <DialogButton label={`Edit ${role.name}`} icon={Pencil} iconOnly kind="bare">
-                      {(close) => <RoleForm mount={mount} role={role} onSaved={() => handleSaved(close)} />}
-                    </DialogButton>
-                  ) : null}
-                  {mayDelete ? (
-                    <ConfirmButton
-                      label="Delete"
-                      icon={Trash2}
-                      question={`Delete the role ${role.name}? Its certificates stay valid.`}
-                      action={() => deleteRole(role)}
-                    />
-                  ) : null}
-                </ListItem>
-              ))}
-            </ul>
+            <SearchableList label="Search roles" items={roles} textOf={(role) => `${role.name} ${describeRole(role)}`}>
+              {(matches) => (
+                <ul class="list">
+                  {matches.map((role) => (
+                    <ListItem key={role.name} icon={FileBadge} name={role.name} subtitle={describeRole(role)}>
+                      {mayWrite ? (
+                        <DialogButton label={`Edit ${role.name}`} icon={Pencil} iconOnly kind="bare">
+                          {(close) => <RoleForm mount={mount} role={role} onSaved={() => handleSaved(close)} />}
+                        </DialogButton>
+                      ) : null}
+                      {mayDelete ? (
+                        <ConfirmButton
+                          label="Delete"
+                          icon={Trash2}
+                          question={`Delete the role ${role.name}? Its certificates stay valid.`}
+                          action={() => deleteRole(role)}
+                        />
+                      ) : null}
+                    </ListItem>
+                  ))}
+                </ul>
+              )}
+            </SearchableList>
           ) : (
             <p class="quiet">No roles yet. Create a role to issue certificates.</p>
           )}

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { listKeys, nullOnClientError } from "../api";
+import { encodePath, listKeys, nullIfDenied } from "../api";
 import { Card } from "../components/card";
 import { QueryResult } from "../components/query-result";
 import { Steps } from "../components/steps";
@@ -33,10 +33,13 @@ export function PkiSetupWizard({ mount: initialMount, domain: initialDomain = ""
   const [issued, setIssued] = useState(false);
   const query = useQuery(async () => {
     if (!mount) return { step: 0, roles: [] };
-    const [issuers, roles] = await Promise.all([listKeys(`${mount}issuers`), listKeys(`${mount}roles`)]);
+    const [issuers, roles] = await Promise.all([
+      listKeys(`${encodePath(mount)}issuers`),
+      listKeys(`${encodePath(mount)}roles`),
+    ]);
     // The host name example must match the role, whose domains can differ from the CA's. The user may be allowed to
     // list roles but not to read them, and the form then uses its default example.
-    const roleDetails = roles.length ? await nullOnClientError(listRoles(mount)) : null;
+    const roleDetails = roles.length ? await nullIfDenied(listRoles(mount)) : null;
     const exampleDomain = roleDetails?.[0]?.allowed_domains[0];
     return { step: !issuers.length ? 0 : !roles.length ? 1 : 2, roles, exampleDomain };
   }, [mount]);

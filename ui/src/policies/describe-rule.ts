@@ -77,6 +77,8 @@ export function describeRule({ path, capabilities, conditions }: PolicyRule, kvs
     kvs,
   );
   if (suggestedPath) return `Has no effect, because this is a KV version 2 mount. Use ${suggestedPath} instead.`;
+  if (path.slice(0, -1).includes("*"))
+    return `Matches only a literal * in ${path}, which is a wildcard only at the end.`;
   if (capabilities.includes("deny")) return `Denies access to ${describePath(path)}.`;
   const [target, verbs] = resolveTarget(path, kvs);
   const effective = Object.keys(verbs).filter((capability) => capabilities.includes(capability));

@@ -1,15 +1,18 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, encodePath, get, nullOnClientError, post, remove } from "../api";
+import { type Data, encodePath, get, nullOnStatus, post, remove } from "../api";
 import { ConfirmButton } from "../components/confirm-button";
+import { Dialog } from "../components/dialog";
 import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { RelativeTime } from "../components/relative-time";
 import { navigate, useUnsavedChangesWarning } from "../router";
 import type { KvMount } from "../secrets/kv";
+import { verbatim } from "../translation";
 import { PolicyHolders } from "./holders";
+import { findIneffectiveDenials, type IneffectiveDenial } from "./ineffective-denials";
 import { NewRuleForm } from "./new-rule";
 import { PolicySummary } from "./policy-summary";
 import { takeRuleHighlight } from "./rule-highlight";
@@ -39,12 +42,13 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
   const [draft, setDraft] = useState(text || EXAMPLE_POLICY);
   const [savedText, setSavedText] = useState(text);
   const [selection] = useState(() => takeRuleHighlight(text));
+  const [denials, setDenials] = useState<IneffectiveDenial[]>([]);
   useUnsavedChangesWarning(draft !== (savedText || EXAMPLE_POLICY));
   const save = async (): Promise<void> => {
     try {
       await post(path, { policy: draft, cas: version });
     } catch (error) {
-      const current = await nullOnClientError(get<StoredPolicy>(path));
+      const current = await nullOnStatus(get<StoredPolicy>(path), 403, 404);
       if (!current || current.version === version) throw error;
       throw new Error(
         "Someone else changed this policy while you were editing it. Copy your rules and reload the page.",
@@ -53,6 +57,12 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
     setVersion(Math.max(version, 0) + 1);
     setSavedText(draft);
   };
+  const submit = async (): Promise<void> => {
+    const ineffective = findIneffectiveDenials(draft, kvs);
+    if (ineffective.length) setDenials(ineffective);
+    else await save();
+  };
+  const closeQuestion = (): void => setDenials([]);
   const handleDelete = async (): Promise<void> => {
     await remove(path);
     setSavedText(draft);
@@ -65,7 +75,7 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
   const isJson = draft.trimStart().startsWith("{");
   return (
     <>
-      <Form action={save} submitLabel="Save">
+      <Form action={submit} submitLabel="Save">
         <Field label="Rules" multiline size={16} initialSelection={selection} value={draft} onValueChange={setDraft} />
         {stored?.expiration ? (
           <p>
@@ -76,6 +86,25 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
           {draft === savedText ? "All changes saved." : "Unsaved changes."}
         </p>
       </Form>
+      {denials.length ? (
+        <Dialog title="Save a rule that denies nothing?" onClose={closeQuestion}>
+          <p>These deny rules do not match the paths that they seem to name, so access to those stays open.</p>
+          <ul>
+            {denials.map(({ path, reason }, index) => (
+              <li key={index}>
+                <code>{path}</code>: {verbatim(reason)}
+              </li>
+            ))}
+          </ul>
+          <Form
+            action={() => save().then(closeQuestion)}
+            submitLabel="Save anyway"
+            danger
+            onCancel={closeQuestion}
+            cancelLabel="Keep editing"
+          />
+        </Dialog>
+      ) : null}
       <PolicySummary text={draft} kvs={kvs}>
         {isJson ? null : (
           <DialogButton label="Add a rule" icon={Plus}>

@@ -1,6 +1,6 @@
 import type { JSX } from "preact";
 import { useId, useState } from "preact/hooks";
-import { nullOnClientError } from "../api";
+import { nullOnStatus } from "../api";
 import { Checkbox } from "../components/checkbox";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
@@ -29,7 +29,7 @@ export function NewRuleForm({ kvs, onAdd, onClose }: Props): JSX.Element {
   // The longest, because they are sorted.
   const mount = mounts.filter((candidate) => path.startsWith(candidate)).at(-1) ?? "";
   const paths =
-    useQuery(async () => (mount ? await nullOnClientError(listApiPaths(mount)) : null), [mount]).value ?? [];
+    useQuery(async () => (mount ? await nullOnStatus(listApiPaths(mount), 403, 404) : null), [mount]).value ?? [];
   const capabilities = CAPABILITIES.map(([name]) => name).filter((name) => selected.includes(name));
   const isUnfinished = !paths.includes(path) && [...mounts, ...paths].some((candidate) => candidate.startsWith(path));
   const submit = async (): Promise<void> => {

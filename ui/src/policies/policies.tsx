@@ -10,6 +10,7 @@ import { Form } from "../components/form";
 import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
+import { SearchableList } from "../components/searchable-list";
 import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
 import { navigate, routeHref } from "../router";
@@ -34,6 +35,11 @@ export function PoliciesPage(): JSX.Element {
     [],
   );
   const close = (): void => setAdding(false);
+  const openEditor = async (): Promise<void> => {
+    const storedName = name.toLowerCase().replace(/^\s+|[\s/]+$/g, "");
+    if (query.value?.names.includes(storedName)) throw new Error("This name is already taken. Choose another one.");
+    navigate("policies", storedName);
+  };
   return (
     <>
       <PageTitle text="Policies" description="Policies define what users and applications are allowed to do.">
@@ -44,25 +50,39 @@ export function PoliciesPage(): JSX.Element {
       <QueryResult query={query}>
         {({ names, may }) => (
           <div class="sides wide">
-            <VirtualList label="Policies" items={names}>
-              {(policy, attributes) => (
-                <ListItem
-                  {...attributes}
-                  icon={ScrollText}
-                  name={policy}
-                  subtitle={BUILT_IN_DESCRIPTIONS[policy]}
-                  href={policy === "root" ? undefined : routeHref("policies", policy)}
-                />
-              )}
-            </VirtualList>
+            <div>
+              <SearchableList label="Search policies" items={names} textOf={(policy) => policy}>
+                {(matches) => (
+                  <VirtualList label="Policies" items={matches}>
+                    {(policy, attributes) => (
+                      <ListItem
+                        {...attributes}
+                        icon={ScrollText}
+                        name={policy}
+                        subtitle={BUILT_IN_DESCRIPTIONS[policy]}
+                        href={policy === "root" ? undefined : routeHref("policies", policy)}
+                      />
+                    )}
+                  </VirtualList>
+                )}
+              </SearchableList>
+            </div>
             {may(EXPLAIN_PATH, "update", "sudo") ? <PolicyTester /> : null}
           </div>
         )}
       </QueryResult>
       {adding ? (
         <Dialog title="New policy" onClose={close}>
-          <Form action={async () => navigate("policies", name)} submitLabel="Next" onCancel={close}>
-            <Field label="Name" required autofocus value={name} onValueChange={setName} />
+          <Form action={openEditor} submitLabel="Next" onCancel={close}>
+            <Field
+              label="Name"
+              required
+              pattern=".*[^\s\/].*"
+              title="Enter a name."
+              autofocus
+              value={name}
+              onValueChange={setName}
+            />
           </Form>
         </Dialog>
       ) : null}

@@ -25,7 +25,7 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
       may: await fetchCapabilities(path),
       kvs: (await listKvMounts()).map(toKvMount),
     };
-  }, []);
+  }, [name, path]);
   return (
     <>
       <Breadcrumbs links={[["#/policies", "Policies"]]} />
@@ -34,9 +34,11 @@ export function PolicyPage({ path: rawName }: { path: string }): JSX.Element {
         {({ stored, may, kvs }) =>
           may(path, "update") ? (
             <PolicyEditor name={name} stored={stored} mayDelete={may(path, "delete") && name !== "default"} kvs={kvs} />
+          ) : !stored ? (
+            <p>This policy does not exist, and you do not have permission to create it.</p>
           ) : (
             <>
-              <ReadOnlyPolicy text={stored?.policy ?? ""} kvs={kvs} />
+              <ReadOnlyPolicy text={stored.policy} kvs={kvs} />
               <PolicyHolders policy={name} />
             </>
           )

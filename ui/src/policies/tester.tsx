@@ -5,6 +5,7 @@ import { AclExplanation } from "../components/acl-explanation";
 import { Card } from "../components/card";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { isSameValue } from "../components/same-value";
 import { Select } from "../components/select";
 import { Table } from "../components/table";
 import type { AclDecision } from "../denials";
@@ -13,18 +14,30 @@ import { suggestKvV2Path } from "./kv-v2-path";
 
 const OPERATIONS = ["read", "create", "update", "patch", "delete", "list", "scan"].map((name) => [name, name] as const);
 
+interface Result {
+  /** The token, operation and path that were tested. */
+  input: string[];
+  decision: AclDecision;
+  suggestedPath: string | null;
+}
+
 /** Renders a form that tests whether a token may perform an operation on a path, and shows the deciding rule. */
 export function PolicyTester(): JSX.Element {
   const [token, setToken] = useState("");
   const [path, setPath] = useState("");
   const [operation, setOperation] = useState("read");
-  const [result, setResult] = useState<{ decision: AclDecision; suggestedPath: string | null } | null>(null);
+  const [lastResult, setResult] = useState<Result | null>(null);
+  const result = isSameValue(lastResult?.input, [token, operation, path]) ? lastResult : null;
   const test = async (path: string): Promise<void> => {
     setResult(null);
     const credential = token.trim();
     const subject = /^(hv[sb]|[sb])\./.test(credential) ? { token: credential } : { accessor: credential };
     const decision = await post<AclDecision>("sys/internal/acl/explain", { ...subject, path, operation });
-    setResult({ decision, suggestedPath: suggestKvV2Path(path, operation, (await listKvMounts()).map(toKvMount)) });
+    setResult({
+      input: [token, operation, path],
+      decision,
+      suggestedPath: suggestKvV2Path(path, operation, (await listKvMounts()).map(toKvMount)),
+    });
   };
   const testSuggestedPath = async (suggested: string): Promise<void> => {
     setPath(suggested);

@@ -5,6 +5,7 @@ import { Field } from "../../components/field";
 import { Form } from "../../components/form";
 import { Select } from "../../components/select";
 import { useQuery } from "../../components/use-query";
+import { trimMountPath } from "../../engines/mounts";
 import { NAME_FIELD, useChanges } from "../changes";
 import { type Connection, createConnection, listConnections } from "./database-api";
 import { connectionUrl } from "./postgresql";
@@ -68,7 +69,7 @@ function NewConnectionForm({ onDone }: Props): JSX.Element {
   const verifiesCertificate = values.sslMode === "verify-full";
   const create = async (): Promise<void> => {
     const connection = {
-      mount: values.mount.trim().replace(/^\/+|\/+$/g, "") || "database",
+      mount: trimMountPath(values.mount) || "database",
       name: values.name,
       url: connectionUrl(values.host, values.port, values.database, values.sslMode),
       caCertificate: verifiesCertificate ? values.caCertificate.trim() : "",

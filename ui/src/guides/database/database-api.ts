@@ -1,7 +1,8 @@
 // Creates PostgreSQL connections and roles in the database secrets engine.
 
-import { apiRequest, encodePath, get, listKeys, nullOnClientError, post } from "../../api";
+import { apiRequest, encodePath, get, listKeys, nullIfDenied, nullOnStatus, post } from "../../api";
 import { listMounts } from "../../engines/mounts";
+import { reportWarnings } from "../../warnings";
 import { type Changes, ensureSecretsEngine, requireAbsent } from "../changes";
 import { type AccessLevel, creationStatements } from "./postgresql";
 
@@ -36,8 +37,8 @@ export async function listConnections(): Promise<Connection[]> {
   const connections: Connection[] = [];
   for (const { path } of await listMounts("secret", "database")) {
     const mount = path.slice(0, -1);
-    for (const name of (await nullOnClientError(listKeys(`${encodePath(mount)}/config`))) ?? []) {
-      const stored = await nullOnClientError(get<StoredConnection>(connectionPath(mount, name)));
+    for (const name of (await nullIfDenied(listKeys(`${encodePath(mount)}/config`))) ?? []) {
+      const stored = await nullOnStatus(get<StoredConnection>(connectionPath(mount, name)), 403, 404);
       if (stored?.plugin_name !== PLUGIN) continue;
       const { connection_url: url = "", tls_ca: caCertificate = "" } = stored.connection_details;
       connections.push({ mount, name, url, caCertificate });
@@ -98,9 +99,11 @@ export async function createRole(
     creation_statements: creationStatements(level, schema),
     default_ttl: ttl,
   });
-  const { data, leaseSeconds = 0 } = await apiRequest<{ username: string; password: string }>(
-    "GET",
-    encodePath(`${connection.mount}/creds/${name}`),
-  );
+  const {
+    data,
+    leaseSeconds = 0,
+    warnings,
+  } = await apiRequest<{ username: string; password: string }>("GET", encodePath(`${connection.mount}/creds/${name}`));
+  reportWarnings(`GET ${connection.mount}/creds/${name}`, warnings);
   return { role: name, username: data.username, password: data.password, leaseSeconds };
 }

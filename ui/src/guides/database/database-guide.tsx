@@ -8,6 +8,7 @@ import { MaskedValue } from "../../components/masked-value";
 import { Select } from "../../components/select";
 import { Snippet } from "../../components/snippet";
 import { Steps } from "../../components/steps";
+import { LeaseNotice } from "../../engine-config/lease-notice";
 import { formatDuration } from "../../format";
 import { extendSessionForLease } from "../../login/token-renewal";
 import { quoteShell } from "../../quoting";
@@ -105,6 +106,7 @@ function Instructions({ connection, credential }: { connection: Connection; cred
         <p role="status">
           The role {role} is ready. This credential is valid for {formatDuration(leaseSeconds)}.
         </p>
+        <LeaseNotice />
         <DescriptionList
           items={[
             ["Username", <MaskedValue label="username" value={username} alwaysVisible />],

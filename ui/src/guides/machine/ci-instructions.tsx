@@ -1,5 +1,6 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { nullIfDenied } from "../../api";
 import { Button } from "../../components/button";
 import { QueryResult } from "../../components/query-result";
 import { Select } from "../../components/select";
@@ -22,11 +23,11 @@ interface Props {
 export function CiInstructions({ role, grants, kvs }: Props): JSX.Element {
   const [server, serverOptions] = useServerAccess();
   const [selected, setSelected] = useState("");
-  const query = useQuery(() => listReadableSecrets(grants).catch((): string[] => []), []);
+  const query = useQuery(() => nullIfDenied(listReadableSecrets(grants)), [grants]);
   return (
     <QueryResult query={query}>
       {(secrets) => {
-        const path = selected || secrets[0];
+        const path = selected || secrets?.[0];
         const kv = kvs.find((mount) => path?.startsWith(mount.path));
         const secret =
           kv && path ? { apiPath: kv.apiPath("data", path.slice(kv.path.length)), versioned: kv.versioned } : undefined;
@@ -40,9 +41,11 @@ export function CiInstructions({ role, grants, kvs }: Props): JSX.Element {
               <Select
                 label="Secret to read"
                 value={path}
-                options={secrets.map((name) => [name, name])}
+                options={(secrets ?? []).map((name) => [name, name])}
                 onValueChange={setSelected}
               />
+            ) : !secrets ? (
+              <p class="quiet">You do not have permission to search the secrets, so this configuration only logs in.</p>
             ) : (
               <p class="quiet">
                 No secret was found for the role to read, so this configuration only logs in. Store one in another tab,

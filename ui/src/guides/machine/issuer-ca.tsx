@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, nullOnClientError } from "../../api";
+import { encodePath, get, nullOnStatus } from "../../api";
 import { Field } from "../../components/field";
 import { Select } from "../../components/select";
 import { useQuery } from "../../components/use-query";
@@ -16,7 +16,7 @@ const OTHER = "other";
 async function listOwnCas(): Promise<[string, string][]> {
   const labels = new Map<string, string>();
   for (const { path } of await listMounts("secret", "pki")) {
-    const chain = await nullOnClientError(get<{ certificate?: string }>(`${encodePath(path)}cert/ca_chain`));
+    const chain = await nullOnStatus(get<{ certificate?: string }>(`${encodePath(path)}cert/ca_chain`), 400, 404); // no issuer yet
     labels.set(chain?.certificate?.trim() ?? "", `The CA at ${verbatim(path)}`);
   }
   labels.set(await fetchServerCa(), "This server's own CA");

@@ -3,7 +3,7 @@
 // The role has no policy. Its logins map to an entity, and the entity has grants, whose paths the server treats as
 // literal text.
 
-import { type Data, get, hasStatus, listKeys, post, remove } from "../../api";
+import { create, type Data, get, hasStatus, listKeys, post, remove } from "../../api";
 import { listMounts } from "../../engines/mounts";
 import { errorText } from "../../error-text";
 import type { GrantsByPath } from "../../identity/grants-api";
@@ -53,7 +53,7 @@ async function createEntity(
   ]);
   // Deleting the entity also deletes its grants and its alias.
   await post(`sys/grants/entity/id/${id}`, { grants });
-  await post("identity/entity-alias", { name: alias, canonical_id: id, mount_accessor: accessor });
+  await create("identity/entity-alias", { name: alias, canonical_id: id, mount_accessor: accessor });
 }
 
 /** Create a machine with a policy, and redeem its join code for the credentials that an agent needs. */

@@ -1,10 +1,10 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, get, listKeys, nullOnClientError, post } from "../../api";
+import { encodePath, get, listKeys, nullIfDenied, post } from "../../api";
 import { Field } from "../../components/field";
 import { Form } from "../../components/form";
 import { useQuery } from "../../components/use-query";
-import { listMounts } from "../../engines/mounts";
+import { listMounts, trimMountPath } from "../../engines/mounts";
 import { ensureSecretsEngine } from "../changes";
 
 export interface SshCa {
@@ -18,7 +18,7 @@ const hasCa = async (mount: string): Promise<boolean> => (await listKeys(`${enco
 /** List the SSH mounts that already have a CA, without trailing slashes. */
 async function listMountsWithCa(): Promise<string[]> {
   const mounts = (await listMounts("secret", "ssh")).map(({ path }) => path.slice(0, -1));
-  const withCa = await Promise.all(mounts.map((mount) => nullOnClientError(hasCa(mount))));
+  const withCa = await Promise.all(mounts.map((mount) => nullIfDenied(hasCa(mount))));
   return mounts.filter((_, index) => withCa[index]);
 }
 
@@ -33,7 +33,7 @@ async function ensureCa(mount: string): Promise<SshCa> {
 /** Renders the form that creates an SSH CA, or selects an existing one. */
 export function SshCaForm({ onDone }: { onDone: (ca: SshCa) => void }): JSX.Element {
   const [input, setInput] = useState("ssh");
-  const mount = input.trim().replace(/^\/+|\/+$/g, "");
+  const mount = trimMountPath(input);
   const exists = useQuery(listMountsWithCa, []).value?.includes(mount);
   return (
     <Form action={async () => onDone(await ensureCa(mount))} submitLabel={exists ? "Use the existing CA" : "Create CA"}>
