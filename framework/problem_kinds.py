@@ -81,7 +81,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         "stop the copy. Then, or to keep the data as it is, dismiss this problem with `caveau delete "
         "sys/storage/raft/snapshot-auto/kept/SCHEDULE`. The schedule does not delete those snapshots.",
         ends_with_role=True,
-        dismiss_path="sys/storage/raft/snapshot-auto/kept/{subject}",
+        dismiss_path="{subject}",
     ),
     "restore": ProblemKind(
         "A restore has undone a change",

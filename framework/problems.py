@@ -68,7 +68,7 @@ class Problems:
         self._sources: dict[str, tuple[Source, bool]] = {}
         self._subscribers: list[Subscriber] = []
         self._runs: dict[object, _Run] = {}
-        self._forgotten_notices: dict[tuple[str, str], Problem] = {}  # by kind and subject
+        self._kept_notices: dict[tuple[str, str], Problem] = {}  # by kind and subject
         self.derive("overdue", partial(_overdue_runs, self._runs), log=True)  # A method would form a reference cycle.
 
     def of_kind(self, kind: str) -> Mapping[str, Problem]:
@@ -106,7 +106,7 @@ class Problems:
         if known is not None:
             problems[subject] = Problem(kind, subject, cause, advice, known.since, logged_at, is_notice)
         elif len(problems) < MAX_PROBLEMS_PER_KIND:
-            earlier = self._forgotten_notices.pop((kind, subject), None)
+            earlier = self._kept_notices.pop((kind, subject), None)
             since = earlier.since if earlier is not None and earlier.cause == cause else now
             problem = problems[subject] = Problem(kind, subject, cause, advice, since, logged_at, is_notice)
             self._notify(problem, True)
@@ -161,14 +161,17 @@ class Problems:
             if (causes := source()) or self._by_kind.get(kind):
                 self.replace(kind, causes, log=log)
 
-    def forget_role(self) -> None:
-        """Drop the problems of work that this node no longer does. Subscribers are not told, as nothing is resolved.
-
-        An advance notice describes stored state. If it returns unchanged, as after a restore, it keeps its date.
+    def keep_dates(self) -> None:
+        """Call this before the jobs stop. An advance notice describes stored state, so it keeps its date if they report
+        it unchanged after they have started again, as after a restore.
         """
-        forgotten = (problems.values() for kind, problems in self._by_kind.items() if KINDS[kind].ends_with_role)
-        notices = {(item.kind, item.subject): item for group in forgotten for item in group if item.is_advance_notice}
-        self._forgotten_notices = notices or self._forgotten_notices
+        groups = (problems.values() for kind, problems in self._by_kind.items() if KINDS[kind].ends_with_role)
+        self._kept_notices = {
+            (item.kind, item.subject): item for group in groups for item in group if item.is_advance_notice
+        }
+
+    def forget_role(self) -> None:
+        """Drop the problems of work that this node no longer does. Subscribers are not told, as nothing is resolved."""
         self._by_kind = {kind: problems for kind, problems in self._by_kind.items() if not KINDS[kind].ends_with_role}
 
     def subscribe(self, subscriber: Subscriber) -> Callable[[], None]:

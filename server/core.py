@@ -364,6 +364,7 @@ class Core(Components):
             namespaces.in_service = False
         for setting in self.settings:
             setting.discard()
+        self.problems.keep_dates()
         await self._stop_background()
         if namespaces is not None:
             began = perf_counter()

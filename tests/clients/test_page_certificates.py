@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from urllib.parse import unquote
 
 import pytest
@@ -108,7 +109,7 @@ def test_roles_and_issuers_are_managed(page, accessible, page_server):
     page.fill("Name", "web")
     page.fill("Domains", "c.lan")
     page.click("Create role")
-    page.wait_for_text("The role web already exists.")
+    page.wait_for_text("This name is already taken.")
     page.fill("Name", "www")
     page.click("Create role")
     page.choose("www", within="Role")  # The ACME form offers the new role without a reload.
@@ -175,3 +176,33 @@ def test_a_domain_outside_the_name_constraints_gets_its_own_ca(page, accessible,
     finally:
         for mount in ("attic", "pki-example-com"):
             client.sys.disable_secrets_engine(mount)
+
+
+def test_a_new_engine_gets_a_lasting_ca_and_a_role_keeps_other_changes(page, client, name):
+    client.sys.enable_secrets_engine("pki", path=name)
+    try:
+        page.run("location.hash = arguments[0]", f"#/authority/{name}/")
+        page.click("New issuer")
+        page.fill("Network domain", "my home")
+        page.click("Create CA")
+        page.wait_for_text("A domain cannot contain spaces.")
+        page.fill("Network domain", "home.lan")
+        page.click("Create CA")
+        page.click("New role")
+        page.fill("Domains", "home.lan")
+        page.click("Create role")
+        page.wait_for_text("Role saved.")
+        issued = client.write(f"{name}/issue/servers", common_name="nas.home.lan")["data"]
+        assert issued["expiration"] > time.time() + 360 * 86_400
+
+        for days in (30, 90):
+            page.click("Edit servers")
+            page.fill("Lifetime", f"{days}d")
+            role = client.read(f"{name}/roles/servers")["data"]
+            client.write_data(f"{name}/roles/servers", data=role | {"ou": [str(days)]})
+            page.click("Save")
+            until(lambda: "Key type" not in page.text and "Lifetime" not in page.text)
+            role = client.read(f"{name}/roles/servers")["data"]
+            assert (role["ttl"], role["max_ttl"], role["ou"]) == (days * 86_400, days * 86_400, [str(days)])
+    finally:
+        client.sys.disable_secrets_engine(name)

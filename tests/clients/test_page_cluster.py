@@ -34,3 +34,5 @@ def test_a_sealed_member_is_shown_as_sealed(chromium, tmp_path, request):
     chromium.wait_for_text("Last contact")
     health = "return [...document.querySelectorAll('tbody span.good, tbody span.bad')].map((cell) => cell.textContent)"
     until(lambda: chromium.run(health) == ["healthy", "sealed"])
+    chromium.open(f"{a.address}/ui/#/seal")
+    chromium.wait_for_text("The other nodes of the cluster keep serving secrets.")

@@ -76,3 +76,53 @@ def test_a_warning_about_saved_settings_stays_until_it_is_dismissed(page, access
     page.wait_for_text("the test of the directory failed")
     accessible()
     page.click("Dismiss")
+
+
+def test_add_never_replaces_an_item(page, client, name, open_engine):
+    open_engine("database", shop={"db_name": "shop", "creation_statements": ["SELECT 1;"]})
+    page.click("Add to Roles")
+    page.fill("Name", " shop")
+    page.fill("DB name", "other")
+    page.click("Save")
+    page.wait_for_text("This name is already taken.")
+    page.fill("Name", "my shop")
+    page.click("Save")
+    page.wait_for_text("This name is not allowed.")
+    page.fill("Name", "other")
+    page.click("Save")
+    page.wait_for_text("other saved.")
+    assert client.read(f"{name}/roles/shop")["data"]["db_name"] == "shop"
+
+
+def test_an_edit_keeps_a_change_that_was_made_elsewhere(page, client, name, open_engine):
+    role = {"key_type": "ca", "allow_user_certificates": True}
+    open_engine("ssh", ops=role | {"allowed_users": "ann,ben"})
+    page.click("Edit ops")
+    page.fill("Default user", "ann")
+    client.write_data(f"{name}/roles/ops", data=role | {"allowed_users": "ann"})
+    page.click("Save")
+    page.wait_for_text("ops saved.")
+    stored = client.read(f"{name}/roles/ops")["data"]
+    assert (stored["default_user"], stored["allowed_users"]) == ("ann", "ann")
+
+
+def test_deleting_a_connection_names_its_roles(page, client, name, open_engine):
+    open_engine("database", reader={"db_name": "shop"}, unrelated={"db_name": "other"})
+    connection = {"plugin_name": "postgresql-database-plugin", "connection_url": "postgresql://127.0.0.1:1/shop"}
+    client.write_data(f"{name}/config/shop", data=connection | {"verify_connection": False})
+    page.run("location.reload()")
+    page.click("Delete shop")
+    page.wait_for_text("The role reader, with 0 leases")
+    assert "The role unrelated" not in page.text
+
+
+def test_a_mount_at_an_awkward_path_is_tuned_and_tuned_back(page, client):
+    page.click("Engines")
+    page.click("Enable a secrets engine")
+    page.fill("Path", " /a#100%/")
+    page.click("Enable")
+    for description in ("changed", ""):
+        page.fill("Description", description)
+        page.click("Save")
+        page.wait_for_text("Saved.")
+        assert client.sys.list_mounted_secrets_engines()["data"]["a#100%/"]["description"] == description

@@ -6,6 +6,7 @@ import json
 import tarfile
 import time
 from dataclasses import replace
+from datetime import datetime
 from pathlib import Path
 
 import hvac
@@ -55,7 +56,7 @@ def test_a_failing_schedule_is_corrected_and_never_replaced(page, accessible, cl
         page.fill("Name", "disk")
         page.fill("Directory", str(tmp_path / "other"))
         page.click("Create")
-        page.wait_for_text("The schedule disk already exists.")
+        page.wait_for_text("This name is already taken.")
         page.click("Cancel")
 
         page.click("Edit disk")
@@ -89,6 +90,7 @@ def test_a_snapshot_is_downloaded_and_restored(page, accessible, tmp_path):
     page.click("Restore a snapshot")
     page.upload("File", file)
     page.wait_for_text("(just now) will be lost")
+    assert "certificates that were revoked after the snapshot become valid again" in page.text
     accessible()
     page.click("Replace all data")
     page.wait_for_text("You may have to log in")
@@ -121,6 +123,38 @@ def test_a_restore_names_its_undo_snapshot(chromium, tmp_path):
         assert sum(undo.name in chromium.text for undo in tmp_path.glob("data/*before-restore-*")) == 1
 
 
+def test_a_problem_keeps_its_date_until_it_is_dismissed(chromium, accessible, tmp_path):
+    config = 'ui = true\nstorage "sqlite" { path = "$HOME/data" }\n'
+    config += 'listener "tcp" {\n address = "127.0.0.1:$PORT"\n tls_disable = true\n}'
+    with server_at(tmp_path, CAVEAU, config) as server:
+        client = hvac.Client(url=server.address)
+        init = client.sys.initialize(1, 1)
+        client.sys.submit_unseal_keys(init["keys"])
+        client.token = init["root_token"]
+
+        def dates() -> list[str]:
+            problems = client.read("sys/problems")["data"]["problems"]
+            return [problem["since"] for problem in problems if problem["kind"] == "restore"]
+
+        snapshot = client.sys.take_raft_snapshot().content
+        client.sys.enable_secrets_engine("transit")
+        client.write("transit/keys/lost", type="aes256-gcm96")
+        client.sys.restore_raft_snapshot(snapshot)
+        (since,) = dates()
+        until(lambda: time.time() > datetime.fromisoformat(since).timestamp() + 1)
+        client.sys.restore_raft_snapshot(snapshot)
+        assert dates() == [since]
+
+        log_in(chromium, replace(server, token=client.token))
+        chromium.wait_for_text("A restore has undone a change")
+        chromium.click("Dismiss")
+        accessible()
+        chromium.click("Dismiss the problem")
+        until(lambda: "A restore has undone a change" not in chromium.text)
+        assert dates() == []
+        client.adapter.close()
+
+
 def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
     page.click("Audit log")
     page.wait_for_text("Audit logging is off")
@@ -145,6 +179,13 @@ def test_the_audit_log_shows_who_has_read_a_secret(page, accessible, tmp_path):
     page.fill("Path", "secret/none")
     page.press("Enter")
     page.wait_for_text("No matching requests.")
+    page.click("New audit device")
+    page.fill("File", str(tmp_path / "second.log"))
+    page.click("Create")
+    page.wait_for_text("file-2/")
+    page.click("Disable")
+    page.click("Disable")
+    until(lambda: page.text.count(str(tmp_path)) == 1)
     page.click("Disable")
     page.wait_for_text("Existing log entries are kept.")
     page.click("Disable")

@@ -1,8 +1,8 @@
 import { Archive, Bell, Boxes, FileCheck, ScrollText, Server } from "lucide-preact";
 import type { JSX } from "preact";
-import { get, listKeys, nullIfDenied } from "../api";
+import { get, listKeys } from "../api";
 import { isServing, type Member } from "../cluster/members";
-import { readIfAllowed } from "../cluster/server-state";
+import { nullIfUnavailable, readIfAllowed } from "../cluster/server-state";
 import { Badge } from "../components/badge";
 import { Card } from "../components/card";
 import { ListItem, type ListItemProps } from "../components/list-item";
@@ -49,7 +49,7 @@ async function checkServer(): Promise<HealthCheck> {
 
 /** Report on automated snapshots. Null if the token may not list them or the storage backend has none. */
 async function checkSnapshots(): Promise<HealthCheck | null> {
-  const names = await nullIfDenied(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
+  const names = await nullIfUnavailable(listKeys(`${AUTO_SNAPSHOT_PATH}/config`));
   if (!names) return null;
   const check = { icon: Archive, name: "Snapshots", href: routeHref("snapshots") };
   if (!names.length) return { ...check, subtitle: "No automatic snapshots are scheduled", state: "off", kind: "soon" };

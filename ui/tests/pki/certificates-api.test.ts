@@ -21,11 +21,14 @@ test("reports automatically renewed certificates only if renewal has failed", ()
     certificate("for-a-year", -320, 45),
     certificate("replaced-by-a-revoked-one", -80, 10),
     certificate("replaced-by-a-revoked-one", -20, 70, true),
-    certificate("ended", -100, -10),
+    certificate("expired", -100, -10),
+    certificate("retired", -200, -110),
+    certificate("short-lived", -4, -3),
   ];
   expect(dueForRenewal(certificates).map(({ name }) => name)).toEqual([
     "failed",
     "for-a-year",
     "replaced-by-a-revoked-one",
+    "expired",
   ]);
 });
