@@ -32,19 +32,16 @@ _MAX_SECRETS, _MAX_BYTES = 10_000, 32 << 20  # limits per request; the bytes are
 _MAX_WARNINGS = 5  # further warnings are only counted
 
 
-class CopyParams(Params):
+class TransferParams(Params):
     from_: Annotated[str, Field("Path of a secret or folder with its mount, such as secret/app.")] = ""
     to: Annotated[
         str, Field("Destination path. If it ends in a slash, the source is placed in that folder and keeps its name.")
     ] = ""
-
-
-class MoveParams(CopyParams):
     dry_run: Annotated[
         bool,
         Field(
-            "Only report whose access the move would change. Nothing is moved. Holders whose grants the caller may "
-            "not read are only counted."
+            "Only report whose access would change, and write nothing. Holders whose grants the caller may not read "
+            "are only counted."
         ),
     ] = False
 
@@ -73,7 +70,7 @@ class _KvLocation(NamedTuple):
 
 
 class _DryRun(Caller):
-    """Checks the permissions for the writes of a move. It makes no subrequest, which would be audited as a change."""
+    """Checks the permissions for the writes of a transfer. It makes no subrequest, which would be audited."""
 
     def __init__(self, caller: Caller, point: str) -> None:
         self._caller = caller
@@ -88,7 +85,7 @@ class _DryRun(Caller):
         *,
         large: bool = False,
     ) -> Response:
-        needed = "create" if op == "update" else op  # A move never overwrites a secret.
+        needed = "create" if op == "update" else op  # A transfer never overwrites a secret.
         if not self.may(needed, path, data):
             raise PermissionDenied(
                 f"permission denied: this request requires the capability {needed} for {self._point}{path}"
@@ -105,7 +102,7 @@ class MoveRoutes(RouteGroup):
     bodies: BodyBudgets
 
     @update("move", in_namespaces=True, any_token=True, not_in_vault=True)
-    async def move_secrets(self, req: CoreRequest, p: MoveParams) -> Response:
+    async def move_secrets(self, req: CoreRequest, p: TransferParams) -> Response:
         """Move a secret, or a folder of secrets, with all versions and metadata.
 
         This requires the read capability on the data of each secret, create on its new path, delete on its metadata,
@@ -114,14 +111,14 @@ class MoveRoutes(RouteGroup):
         Custom metadata and settings also require create on the new metadata, settings require read on the old metadata,
         and deleted versions require update under undelete/. Otherwise, a move follows the rules of sys/copy.
         """
-        return await self._transfer(req, p, remove=True, dry_run=p.dry_run)
+        return await self._transfer(req, p, remove=True)
 
     @update("copy", in_namespaces=True, any_token=True, not_in_vault=True)
-    async def copy_secrets(self, req: CoreRequest, p: CopyParams) -> Response:
+    async def copy_secrets(self, req: CoreRequest, p: TransferParams) -> Response:
         """Copy a secret, or a folder of secrets, with all versions and metadata that the caller can read.
 
         This requires the read capability on the data of each secret, create on the path of its copy, and list on the
-        folder.
+        folder. A warning reports who has more access to the copy than to the original.
 
         Custom metadata, settings and deleted versions are omitted, with a warning, unless the caller has the
         capabilities that sys/move requires for them. The authors of versions are kept only if the caller can read the
@@ -132,7 +129,7 @@ class MoveRoutes(RouteGroup):
         """
         return await self._transfer(req, p, remove=False)
 
-    async def _transfer(self, req: CoreRequest, p: CopyParams, *, remove: bool, dry_run: bool = False) -> Response:
+    async def _transfer(self, req: CoreRequest, p: TransferParams, *, remove: bool) -> Response:
         """Copy the requested secret or folder. With ``remove``, also delete the source and move its grants."""
         source, target = self._resolve_location(req, "from", p.from_), self._resolve_location(req, "to", p.to)
         if source.engine.family != target.engine.family:
@@ -142,18 +139,18 @@ class MoveRoutes(RouteGroup):
             )
         owner = req.caller.entity_id or req.caller.key
         budget = self.bodies.for_body(_MAX_BYTES, authenticated=True)
-        transfer = _Transfer(budget, owner, remove=remove, dry_run=dry_run)
+        transfer = _Transfer(budget, owner, remove=remove, dry_run=p.dry_run)
         try:
             source, target = await self._transfer_secret_or_folder(transfer, source, target, remove=remove)
         finally:
             transfer.release_memory()
         response = transfer.response()
-        if remove:
-            old, new = (Location(place.mount, place.engine, place.storage, place.name) for place in (source, target))
-            grants = GrantMove(self.holders, req, old, new, transfer.new_names)
-            response.warnings = [*response.warnings, *await grants.run(dry_run=dry_run)]
-            if grants.moved_count:
-                response.data = {**response.data, "grants": grants.moved_count}
+        old, new = (Location(place.mount, place.engine, place.storage, place.name) for place in (source, target))
+        grants = GrantMove(self.holders, req, old, new, transfer.new_names)
+        warnings = await (grants.run(dry_run=p.dry_run) if remove else grants.warnings_for_copy())
+        response.warnings = [*response.warnings, *warnings]
+        if grants.moved_count:
+            response.data = {**response.data, "grants": grants.moved_count}
         return response
 
     async def _transfer_secret_or_folder(
@@ -248,7 +245,7 @@ class _Transfer:
                 f"permission denied: moving {old.path} would lose data that you cannot read or write: {omitted}"
             )
         if omitted:
-            self._warnings.append(f"{new.path} was copied without the data that you cannot read or write: {omitted}")
+            self._warnings.append(f"The copy {new.path} omits the data that you cannot read or write: {omitted}")
         if secret.expires and not new.engine.deletes_automatically:
             self._warnings.append(f"{new.path} is never deleted automatically: its mount has no delete_version_after")
         if self._remove:

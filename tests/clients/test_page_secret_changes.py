@@ -47,6 +47,20 @@ def test_a_folder_moves_without_the_secret_of_the_same_name(put, guests, page, c
     assert (names(client), names(client, "shared")) == (["grafana", "shared/"], ["admin", "wifi"])
 
 
+def test_a_copy_into_a_shared_folder_must_be_confirmed(put, guests, page, client):
+    put("private/bank")
+    client.write_data(guests, data={"grants": {"own/shared/": "reader"}})
+    page.run("location.hash = '#/secrets/own/private/'")
+    page.click("Move, rename or copy private")
+    page.fill("New path", "own/shared")
+    page.click("Copy instead")
+    page.wait_for_text("The copy increases the access granted to: group guests")
+    assert names(client) == ["private/"]
+    page.click("Copy anyway")
+    page.wait_for_text("Copied to own/shared/.")
+    assert names(client) == ["private/", "shared/"]
+
+
 def test_saving_does_not_bring_back_a_secret_that_was_moved(put, page, client):
     put("mail")
     page.run("location.hash = '#/secrets/own/mail'")
@@ -122,3 +136,16 @@ def test_a_search_says_that_it_was_cut_off_and_survives_back(put, page):
     page.wait_for_text("Show versions")
     page.run("history.back()")
     page.wait_for_text("100 secrets, and there may be more.")
+
+
+def test_back_on_a_phone_returns_to_the_row_of_the_secret(put, page):
+    for number in range(10, 70):
+        put(f"site{number}")
+    with page.as_phone():
+        page.run("location.hash = '#/secrets/own/'")
+        page.wait_for_text("site10")
+        page.run("location.hash = '#/secrets/own/site50'")
+        page.wait_for_text("Show versions")
+        page.run("history.back()")
+        top = "return document.querySelector('li a[href$=site50]').getBoundingClientRect().top"
+        until(lambda: 0 < page.run(top) < 700)

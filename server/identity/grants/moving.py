@@ -68,9 +68,7 @@ class GrantMove:
             changes = await self._level_changes(before, after)
             if any(reduces_access(old, new) for old, new in changes):
                 losing.append(holder)
-            is_raised = any(reduces_access(new, old) for old, new in changes)
-            # A policy may have restricted the holder only at the old path.
-            if is_raised or (any(map(all, changes)) and await self._escapes_policy(holder, before, after)):
+            if await self._gains_access(holder, before, after, changes):
                 gaining.append(holder)
         warnings = [
             f"The move {effect} the access granted to: {self._describe(holders)}."
@@ -80,6 +78,22 @@ class GrantMove:
         if self._restriction:
             warnings.append(f"Grants stay at the old path, because {self._restriction}.")
         return warnings
+
+    async def warnings_for_copy(self) -> list[str]:
+        """Warn about the holders who have more access to a copy than to its original. No grant follows a copy."""
+        gaining = list[Holder]()
+        for holder in await self._affected_holders():
+            before, after = (MountGrants(holder.record.grants, uuid) for uuid in (self._old_uuid, self._new_uuid))
+            if await self._gains_access(holder, before, after, await self._level_changes(before, after)):
+                gaining.append(holder)
+        return [f"The copy increases the access granted to: {self._describe(gaining)}."] if gaining else []
+
+    async def _gains_access(
+        self, holder: Holder, before: MountGrants, after: MountGrants, changes: set[tuple[str, str]]
+    ) -> bool:
+        is_raised = any(reduces_access(new, old) for old, new in changes)
+        # A policy may have restricted the holder only at the old path.
+        return is_raised or (any(map(all, changes)) and await self._escapes_policy(holder, before, after))
 
     async def _affected_holders(self) -> list[Holder]:
         """Return the holders who have a grant that applies at the source or the target, or inside one of them."""

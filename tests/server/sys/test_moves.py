@@ -144,7 +144,7 @@ async def test_a_reader_copies_what_they_can_read(server):
     await server.call("update", "kv-v2/delete/team/db", {"versions": [1]})
     response = await server.call("update", "sys/copy", {"from": "kv-v2/team/db", "to": "kv-v2/own/"}, reader)
     assert response.warnings == [
-        "kv-v2/own/db was copied without the data that you cannot read or write: its settings, version 1"
+        "The copy kv-v2/own/db omits the data that you cannot read or write: its settings, version 1"
     ]
     assert (await value(server, "own/db", version=2), await value(server, "own/db")) == ("old", "present")
     copy = (await server.call("read", "kv-v2/metadata/own/db")).data

@@ -65,6 +65,8 @@ async function checkSource(path: string): Promise<void> {
     throw new Error("This secret has been moved or deleted meanwhile.");
 }
 
+type Operation = "move" | "copy";
+
 interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
   suggested: string;
   mayMove: boolean;
@@ -72,13 +74,15 @@ interface MoveFormProps extends Pick<Props, "path" | "onChanged"> {
 }
 
 /**
- * Asks for the destination, moves or copies the secret or folder, and navigates there. A move that changes someone's
+ * Asks for the destination, moves or copies the secret or folder, and navigates there. A change of someone's
  * access must be confirmed, and a move can be undone unless it merges two folders.
  */
 function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProps): JSX.Element {
   const isFolder = path.endsWith("/");
   const [input, setInput] = useState(suggested);
-  const [preview, setPreview] = useState<{ destination: string; warnings: string[] } | null>(null);
+  const [preview, setPreview] = useState<{ operation: Operation; destination: string; warnings: string[] } | null>(
+    null,
+  );
   /**
    * Return the destination path. A secret keeps its name if the input ends in a slash. A folder's paths end in a slash,
    * because the server would otherwise take a secret of the same name.
@@ -88,6 +92,15 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     return isFolder ? trimmed.replace(/\/*$/, "/") : trimmed.replace(/\/$/, `/${path.split("/").pop()}`);
   };
   const shownWarnings = preview?.destination === to() ? preview.warnings : [];
+  const isPreviewed = (operation: Operation): boolean => shownWarnings.length > 0 && preview?.operation === operation;
+  /** Check whether the user has seen every warning that the operation would cause. If not, show them. */
+  const isConfirmed = async (operation: Operation): Promise<boolean> => {
+    const dryRun = { from: path, to: to(), dry_run: true };
+    const { warnings } = await apiRequest("POST", `sys/${operation}`, dryRun, { hiddenWarnings: ALL_WARNINGS });
+    if (warnings.every((warning) => shownWarnings.includes(warning))) return true;
+    setPreview({ operation, destination: dryRun.to, warnings });
+    return false;
+  };
   const openDestination = (destination: string): void => {
     onClose();
     navigate("secrets", destination);
@@ -100,6 +113,7 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
     openDestination(to);
   };
   const copy = async (): Promise<void> => {
+    if (!(await isConfirmed("copy"))) return;
     await checkSource(path);
     await post("sys/copy", { from: path, to: to() });
     showToast(`Copied to ${verbatim(to())}.`);
@@ -107,20 +121,19 @@ function MoveForm({ path, suggested, mayMove, onChanged, onClose }: MoveFormProp
   };
   const moveWithUndo = async (): Promise<void> => {
     const destination = to();
-    const dryRun = { from: path, to: destination, dry_run: true };
-    const { warnings } = await apiRequest("POST", "sys/move", dryRun, { hiddenWarnings: ALL_WARNINGS });
-    if (warnings.some((warning) => !shownWarnings.includes(warning))) return setPreview({ destination, warnings });
+    if (!(await isConfirmed("move"))) return;
     // Moving a folder back would take along the secrets that the destination already had.
     const canUndo = !isFolder || (await listNames(destination))?.length === 0;
     await move(path, destination);
     showToast(`Moved to ${verbatim(destination)}.`, canUndo ? () => move(destination, path) : undefined);
   };
+  const copyLabel = isPreviewed("copy") ? "Copy anyway" : mayMove ? "Copy instead" : "Copy";
   return (
     <Form
-      submitLabel={!mayMove ? "Copy" : shownWarnings.length ? "Move anyway" : "Move"}
+      submitLabel={!mayMove ? copyLabel : isPreviewed("move") ? "Move anyway" : "Move"}
       action={mayMove ? moveWithUndo : copy}
       onCancel={onClose}
-      extraActions={mayMove ? [{ label: "Copy instead", icon: CopyPlus, action: copy }] : []}
+      extraActions={mayMove ? [{ label: copyLabel, icon: CopyPlus, action: copy }] : []}
     >
       <Field
         label="New path"

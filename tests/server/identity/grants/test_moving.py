@@ -231,3 +231,15 @@ async def test_a_move_into_a_shared_folder_names_who_gains_access(server, ann, m
     private = await server.call("update", "sys/move", body | {"to": f"{mount}/private/"})
     assert (list(shared.warnings), list(private.warnings)) == ([GAINS.format("entity ann")], [])
     assert (await server.move("v2/family", f"{mount}/shared/family")).warnings == [GAINS.format("entity ann")]
+
+
+async def test_a_copy_into_a_shared_folder_names_who_gains_access(server, ann):
+    async def copy(source, destination, **options):
+        return list((await server.call("update", "sys/copy", {"from": source, "to": destination, **options})).warnings)
+
+    await server.grant("ann", {"v2/shared/": "reader"})
+    expected = ["The copy increases the access granted to: entity ann."]
+    assert await copy("v2/family/wifi", "v2/shared/", dry_run=True) == expected
+    assert await copy("v2/family/wifi", "v2/shared/") == expected  # This would fail if the dry run had written.
+    assert await copy("v2/shared/wifi", "v2/shared/again") == []
+    assert await copy("v2/shared/wifi", "v2/private/") == []
