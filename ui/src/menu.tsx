@@ -28,7 +28,10 @@ async function fetchVisibleViews(): Promise<View[]> {
   const [may, engines] = await Promise.all([
     fetchCapabilities(...VIEWS.flatMap((view) => view.capabilityPaths ?? [])),
     listMounts("secret"),
-  ]);
+  ]).catch(async (error: unknown) => {
+    await endSessionIfTokenInvalid();
+    throw error;
+  });
   return VIEWS.filter(({ isVisible }) => !isVisible || isVisible(may, engines));
 }
 
@@ -37,9 +40,7 @@ export function Menu({ page }: { page: string }): JSX.Element {
   const [open, setOpen] = useState(false); // only matters on phones
   const current = findView(page).name;
   const views = useQuery(fetchVisibleViews, [], page);
-  useEffect(() => {
-    if (views.error) void endSessionIfTokenInvalid();
-  }, [views.error]);
+  if (views.value) void views.error; // After a failed reload, the menu is still complete, so nothing needs to be shown.
   useEffect(() => setOpen(false), [page]);
   const skipToContent = (event: Event): void => {
     event.preventDefault();

@@ -38,6 +38,18 @@ function useStable<T>(value: T): T {
   return ref.current;
 }
 
+/** Have `LoadFailures` show an error, unless `isHandled` returns true after the rendering. */
+export function useFailureNotice(error: Error | undefined, reload: () => void, isHandled = (): boolean => false): void {
+  const latest = useRef({ reload, isHandled });
+  latest.current = { reload, isHandled };
+  useLayoutEffect(() => {
+    if (!error || latest.current.isHandled()) return;
+    const failure = { error, reload: () => latest.current.reload() };
+    unhandledFailures.set([...unhandledFailures.value, failure]);
+    return () => unhandledFailures.set(unhandledFailures.value.filter((other) => other !== failure));
+  }, [error]);
+}
+
 /**
  * Run `load` on mount, and again when `deps` or the user's permissions change or `reload` is called. It may run more
  * often than that, so it must not change anything, and never generate or consume a credential. Arrays and objects
@@ -72,12 +84,7 @@ export function useQuery<T>(load: () => Promise<T>, deps: unknown[], reloadKey?:
 
   const { value, error } = state.subject === subject ? state : {};
   const readError = useRef<Error | undefined>(undefined);
-  useLayoutEffect(() => {
-    if (!error || readError.current === error) return;
-    const failure = { error, reload };
-    unhandledFailures.set([...unhandledFailures.value, failure]);
-    return () => unhandledFailures.set(unhandledFailures.value.filter((other) => other !== failure));
-  }, [error, reload]);
+  useFailureNotice(error, reload, () => readError.current === error);
   return {
     value,
     previous: state.value,

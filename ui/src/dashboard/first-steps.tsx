@@ -1,11 +1,12 @@
 import { AppWindow, Fingerprint, KeyRound, Server, Smartphone, UserPlus } from "lucide-preact";
 import type { JSX } from "preact";
 import { fetchOwnMfaStatus } from "../account/mfa-api";
-import { get, listKeys, listWithInfo } from "../api";
+import { get, listKeys, listWithInfo, nullOnStatus } from "../api";
 import { CLIENTS_PATH } from "../applications/clients-api";
 import { Badge } from "../components/badge";
 import { Button } from "../components/button";
 import { Card } from "../components/card";
+import { ErrorMessage } from "../components/error-message";
 import { ListItem, type ListItemProps } from "../components/list-item";
 import { GUIDES_ROUTE } from "../guides/guide";
 import { type Entity, isMachine } from "../identity/model";
@@ -19,7 +20,7 @@ const SKIPPED_KEY = "caveau-first-steps-skipped";
 interface Step {
   item: ListItemProps;
   isOptional: boolean;
-  /** Return whether the step is done. The step is omitted if this returns null or fails. */
+  /** Return whether the step is done. The step is omitted if this returns null or the server rejects the check. */
   check: () => Promise<boolean | null>;
 }
 
@@ -97,11 +98,17 @@ const STEPS: Step[] = [
 
 type CheckedStep = Step & { isDone: boolean | null };
 
-/** Return the steps that apply to this administrator. Progress is derived from the server's state. */
-export async function fetchFirstSteps(): Promise<CheckedStep[]> {
+/**
+ * Return the steps that apply to this administrator. Progress is derived from the server's state. An error is returned,
+ * so that it does not hide the server's health.
+ */
+export function fetchFirstSteps(): Promise<CheckedStep[] | Error> {
   const offered = STEPS.filter(({ isOptional }) => !(isOptional && localStorage.getItem(SKIPPED_KEY)));
-  const checked = offered.map(async (step) => ({ ...step, isDone: await step.check().catch(() => null) }));
-  return (await Promise.all(checked)).filter(({ isDone }) => isDone !== null);
+  const checked = offered.map(async (step) => ({ ...step, isDone: await nullOnStatus(step.check(), 400, 403, 404) }));
+  return Promise.all(checked).then(
+    (steps) => steps.filter(({ isDone }) => isDone !== null),
+    (error: Error) => error,
+  );
 }
 
 /** Lists the steps until all of them are done. */
@@ -109,9 +116,16 @@ export function FirstStepsCard({
   steps,
   onSkipped,
 }: {
-  steps: CheckedStep[];
+  steps: CheckedStep[] | Error;
   onSkipped: () => void;
 }): JSX.Element | null {
+  if (steps instanceof Error) {
+    return (
+      <Card title="The first steps could not be loaded">
+        <ErrorMessage error={steps} />
+      </Card>
+    );
+  }
   if (steps.every(({ isDone }) => isDone)) return null;
   const skip = (): void => {
     localStorage.setItem(SKIPPED_KEY, "true");

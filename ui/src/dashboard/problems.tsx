@@ -22,6 +22,7 @@ export interface Problem {
   dismiss_path?: string;
 }
 
+const LOAD_FAILURE = "load_failure";
 const LOST_WRITES_PATH = "sys/storage/lost-writes";
 
 const notice = (title: string, cause: string, advice: string): Problem => ({
@@ -33,7 +34,10 @@ const notice = (title: string, cause: string, advice: string): Problem => ({
 });
 
 const loadFailure = (error: Error): Problem[] => [
-  notice("The server's problems could not be loaded", errorText(error), "Reload the page to try again."),
+  {
+    ...notice("The server's problems could not be loaded", errorText(error), "Reload the page to try again."),
+    kind: LOAD_FAILURE,
+  },
 ];
 
 /** Null if the user may not read the list. */
@@ -81,7 +85,7 @@ export function ProblemCards({ problems, onDismissed }: { problems: Problem[]; o
       {problems.map(({ kind, title, subject, cause, since, advice, dismiss_path: path }) => (
         <Card key={title + subject} title={title} icon={TriangleAlert}>
           <p>{[verbatim(subject), since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</p>
-          <p>{serverText(cause)}</p>
+          <p role={kind === LOAD_FAILURE ? "alert" : undefined}>{serverText(cause)}</p>
           <p>
             <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
           </p>

@@ -8,7 +8,7 @@ import { formatTimeAgo } from "../format";
 import { routeHref } from "../router";
 import { NoSecrets } from "../secrets/add-secret";
 import type { KvMount } from "../secrets/kv";
-import { isAtLimit, MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
+import { MAX_SEARCH_RESULTS, searchSecrets } from "../secrets/search-api";
 import { verbatim } from "../translation";
 
 const MAX_ITEMS = 6;
@@ -31,11 +31,12 @@ const withoutTimestamp = (path: string): SecretChange => ({ path, time: "", vers
 const MAX_FOLDERS = 20;
 
 /**
- * Fetch when each secret of a mount last changed. `paths` are all its secrets. Empty for KV v1 and very large mounts.
+ * Fetch when each secret of a mount last changed. `paths` are all its secrets. Empty for KV v1, and null
+ * for a very large mount.
  */
-async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[]> {
-  // A scan would return all of them in one response.
-  if (!kv.versioned || !paths.length || paths.length >= MAX_SEARCH_RESULTS) return [];
+async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[] | null> {
+  if (!kv.versioned || !paths.length) return [];
+  if (paths.length >= MAX_SEARCH_RESULTS) return null; // A scan would return all of them in one response.
   const listChanges = async (folder: string, query?: string): Promise<SecretChange[] | null> => {
     const response = await nullIfDenied(
       listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query),
@@ -49,7 +50,8 @@ async function fetchChanges(kv: KvMount, paths: string[]): Promise<SecretChange[
   const scanned = await listChanges("", "scan=true");
   if (scanned) return scanned;
   const folders = new Set(paths.map((path) => path.slice(kv.path.length).replace(/[^/]*$/, "")));
-  const byFolder = await Promise.all([...folders].slice(0, MAX_FOLDERS).map((folder) => listChanges(folder)));
+  if (folders.size > MAX_FOLDERS) return null;
+  const byFolder = await Promise.all([...folders].map((folder) => listChanges(folder)));
   return byFolder.flatMap((entries) => entries ?? []);
 }
 
@@ -65,7 +67,8 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
   const query = useQuery(async () => {
     const secrets = await Promise.all(kvs.map((kv) => searchSecrets({ folder: kv.path })));
     const paths = secrets.map((entries) => entries.map(({ path }) => path));
-    const changes = (await Promise.all(kvs.map((kv, index) => fetchChanges(kv, paths[index] ?? [])))).flat();
+    const byMount = await Promise.all(kvs.map((kv, index) => fetchChanges(kv, paths[index] ?? [])));
+    const changes = byMount.flatMap((entries) => entries ?? []);
     changes.sort((a, b) => b.time.localeCompare(a.time));
     // Many policies deny reading metadata, so the secrets without timestamps follow.
     const dated = new Set(changes.map(({ path }) => path));
@@ -76,7 +79,7 @@ export function RecentSecretsCard({ kvs, isShared, hideIfEmpty }: Props): JSX.El
         .filter((path) => !dated.has(path))
         .map(withoutTimestamp),
     ];
-    const largeMounts = kvs.filter((_, index) => isAtLimit(secrets[index] ?? [])).map((kv) => kv.path);
+    const largeMounts = kvs.filter((_, index) => byMount[index] === null).map((kv) => kv.path);
     return { largeMounts, recent: all.slice(0, MAX_ITEMS), isNew: changes.length > 0, hasMore: all.length > MAX_ITEMS };
   }, [kvs]);
   if (hideIfEmpty && !query.error && !query.value?.recent.length) return null;

@@ -77,7 +77,7 @@ export function CollectionSection({ mount, collection }: { mount: string; collec
                           {(close) => <ActionForm mount={mount} name={name} action={action} onClose={close} />}
                         </DialogButton>
                       ))}
-                      {value.mayWrite ? (
+                      {value.mayWrite && collection.editable ? (
                         <DialogButton label={`Edit ${verbatim(name)}`} icon={Pencil} iconOnly kind="bare">
                           {(close) => (
                             <ConfigEditor

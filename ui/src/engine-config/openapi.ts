@@ -60,6 +60,8 @@ export interface EngineAction extends Omit<ConfigEndpoint, "readable" | "repeate
 /** A set of named items, such as roles, and the actions that apply to one item. */
 export interface Collection extends ConfigEndpoint {
   folder: string;
+  /** False for TOTP keys, because every write replaces the seed. */
+  editable: boolean;
   itemActions: EngineAction[];
 }
 
@@ -198,7 +200,8 @@ export async function fetchEngineSchema(mount: string): Promise<EngineSchema> {
     const itemActions = [...paths]
       .filter(([path, { delete: isSetting }]) => !isSetting && isItemAction(path, folder))
       .map(toAction);
-    return [{ ...toConfig(entry), label: pluralize(labelOf(folder)), folder, itemActions }];
+    const config = toConfig(entry);
+    return [{ ...config, label: pluralize(labelOf(folder)), folder, editable: !config.settings.qr_size, itemActions }];
   });
   return {
     configs: writable

@@ -80,13 +80,14 @@ function PathField({ kv, value, onValueChange }: PathProps): JSX.Element {
   const datalistId = useId();
   const input = value.trim().replace(/^\/+/, "");
   const parent = input.replace(/[^/]*\/*$/, "");
-  const { value: paths, error } = useQuery(async () => {
+  const query = useQuery(async () => {
     const names = kv ? await nullIfDenied(listKeys(kv.encodedApiPath("metadata", parent))) : null;
     return names && names.map((name) => parent + name);
   }, [kv, parent]);
+  const paths = query.value;
   const hint = (): string => {
     if (!input) return "For example, family or family/wifi. Leave empty to grant access to the whole mount.";
-    if (error) return errorText(error);
+    if (query.error) return errorText(query.error);
     if (paths === null) return "You cannot see whether this exists. The grant applies to a folder with this name.";
     if (!paths) return "";
     if (paths.includes(input) && !input.endsWith("/")) return "The grant applies only to this secret.";

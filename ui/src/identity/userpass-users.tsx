@@ -13,7 +13,6 @@ import { QueryResult } from "../components/query-result";
 import { SearchableList } from "../components/searchable-list";
 import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
-import { errorText } from "../error-text";
 import { verbatim } from "../translation";
 import { USERNAME_FIELD } from "./userpass";
 
@@ -77,8 +76,8 @@ interface RowProps {
 
 function UserRow({ mount, name, mayWrite, mayDelete, onDeleted }: RowProps): JSX.Element {
   const path = userApiPath(mount, name);
-  const { value: policies, error, reload } = useQuery(() => fetchPolicies(path), [path]);
-  const subtitle = error ? errorText(error) : policies === undefined ? "Loading…" : describePolicies(policies);
+  const { value: policies, reload } = useQuery(() => fetchPolicies(path), [path]);
+  const subtitle = policies === undefined ? "…" : describePolicies(policies);
   return (
     <ListItem name={name} subtitle={subtitle}>
       {mayWrite && policies !== undefined ? (

@@ -39,7 +39,7 @@ export function JoinCommands({ code }: { code: JoinCode }): JSX.Element {
 /** Shows the commands that give a project or a job one of the secrets that the grants allow reading. */
 export function SyncCommands({ grants }: { grants: GrantsByPath }): JSX.Element | null {
   const [selected, setSelected] = useState("");
-  const secrets = useQuery(() => listReadableSecrets(grants).catch((): string[] => []), [grants]).value;
+  const secrets = useQuery(() => listReadableSecrets(grants), [grants]).value;
   if (!secrets) return null;
   const path = secrets.includes(selected) ? selected : (secrets[0] ?? "PATH");
   return (

@@ -2,7 +2,7 @@
 
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { post } from "../api";
+import { nullOnStatus, post } from "../api";
 import { fetchDiscovery } from "../applications/clients-api";
 import { BASE_PATH, BASE_URL } from "../base-url";
 import { fetchCapabilities } from "../capabilities";
@@ -24,10 +24,10 @@ export const mayConfigurePasskeys = async (): Promise<boolean> =>
   (await fetchCapabilities(CONFIG_PATH))(CONFIG_PATH, "update");
 
 /** Fetch the origin of the OIDC issuer, by default the public address. Without an issuer, it is the page's. */
-const fetchServerOrigin = (): Promise<string> =>
-  fetchDiscovery()
-    .then(({ issuer }) => new URL(issuer).origin)
-    .catch(() => location.origin);
+async function fetchServerOrigin(): Promise<string> {
+  const discovery = await nullOnStatus(fetchDiscovery(), 400, 403, 404);
+  return discovery && URL.canParse(discovery.issuer) ? new URL(discovery.issuer).origin : location.origin;
+}
 
 /** Renders what an administrator still has to do until passkeys work, also for logins to applications. */
 export function PasskeySetup({

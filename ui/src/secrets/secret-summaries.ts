@@ -1,7 +1,8 @@
 // Loads metadata for the visible rows of a folder listing.
 
 import { useMemo, useRef, useState } from "preact/hooks";
-import { listWithInfo } from "../api";
+import { listWithInfo, nullOnStatus } from "../api";
+import { useFailureNotice } from "../components/use-query";
 import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
 import { EXPIRES_KEY } from "./custom-metadata";
 import type { KvMount } from "./kv";
@@ -45,6 +46,19 @@ export function useSecretSummaries(
   const [metadataByName, setMetadataByName] = useState<MetadataByName>({});
   const indexByName = useMemo(() => new Map(names.map((name, index) => [name, index])), [names]);
   const requested = useRef<{ indexByName: typeof indexByName; pages: Set<number> }>({ indexByName, pages: new Set() });
+  const [failed, setFailed] = useState<{ error: Error; queries: string[] } | null>(null);
+  const fetchPage = (query: string): void => {
+    const request = listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query);
+    nullOnStatus(request, 400, 403).then(
+      (result) => setMetadataByName((previous) => ({ ...previous, ...result?.key_info })),
+      // Without its summary, a deleted or expired secret looks like any other.
+      (error: Error) => setFailed((earlier) => ({ error, queries: [...(earlier?.queries ?? []), query] })),
+    );
+  };
+  useFailureNotice(failed?.error, () => {
+    setFailed(null);
+    failed?.queries.forEach(fetchPage);
+  });
   const load = (visibleNames: readonly string[]): void => {
     if (!kv.versioned) return;
     if (requested.current.indexByName !== indexByName) requested.current = { indexByName, pages: new Set() };
@@ -53,10 +67,7 @@ export function useSecretSummaries(
       requested.current.pages.add(page);
       const afterParam = page ? `&after=${encodeURIComponent(names[page * PAGE_SIZE - 1] ?? "")}` : "";
       const query = `list=true&limit=${PAGE_SIZE}${afterParam}`;
-      listWithInfo<SecretMetadata>(kv.encodedApiPath("detailed-metadata", folder), query).then(
-        (result) => setMetadataByName((previous) => ({ ...previous, ...result.key_info })),
-        () => {}, // A row without a summary claims nothing.
-      );
+      fetchPage(query);
     }
   };
   const summaryOf = (name: string): { text: string; deleted: boolean } => {
