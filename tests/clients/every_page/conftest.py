@@ -23,14 +23,14 @@ class Form(NamedTuple):
     fields: list[dict]
 
     def __str__(self):
-        return f"{self.address}: {self.button or self.fields and self.fields[0]['label']} > {self.submit}"
+        return f"{self.address}: {self.button or (self.fields and self.fields[0]['label'])} > {self.submit}"
 
 
 class Ui:
     """The web UI of a filled server, with the functions of ``probe.js``."""
 
-    def __init__(self, page, api, ids):
-        self.page, self.api, self._ids = page, api, ids
+    def __init__(self, page, api, ids, directory):
+        self.page, self.api, self._ids, self.directory = page, api, ids, directory
         self.prepare_tab()
 
     def prepare_tab(self):
@@ -88,4 +88,4 @@ def ui(tmp_path_factory):
         caveau_server(f"-dev-persist={directory / 'data'}", f"-config={config}") as server,
         browser(window_size="1200,900") as page,
     ):
-        yield Ui(page, api := Api(server), fill(api))
+        yield Ui(page, api := Api(server), fill(api), directory)

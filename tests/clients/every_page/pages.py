@@ -7,8 +7,26 @@ from caveau.tests.upgrades.changes.comparison import Api
 # A route that ends in a slash has a path. Each tuple has objects of one kind, and NAME stands for an ID.
 ADDRESSES = {
     **dict.fromkeys(
-        "account applications audit certificates cluster encryption engines import machines people policies seal "
-        "secrets setup share snapshots start tokens".split(),
+        [
+            "account",
+            "applications",
+            "audit",
+            "certificates",
+            "cluster",
+            "encryption",
+            "engines",
+            "import",
+            "machines",
+            "people",
+            "policies",
+            "seal",
+            "secrets",
+            "setup",
+            "share",
+            "snapshots",
+            "start",
+            "tokens",
+        ],
         (),
     ),
     "applications/": [("wiki", "chat")],
@@ -71,6 +89,7 @@ def fill(api: Api) -> dict[str, str]:
     for name in ("first", "second"):
         api.policy(name, {f"secret/data/{name}": ["read"]})
         api.write(f"transit/keys/{name}")
+        api.write(f"transit/keys/{name}/rotate")
     api.write("sys/policies/acl/held", {"policy": _HELD})
     for user, group, secret, request in ("ann", "adults", "wifi", "a"), ("bob", "children", "bank", "b"):
         login = api.log_in(user, token_policies="held")
@@ -88,4 +107,6 @@ def fill(api: Api) -> dict[str, str]:
         api.write(f"identity/oidc/client/{name}", client)
     for name in ("nas", "router"):
         api.write("identity/machine", {"name": name, "grants": {f"secret/{name}/": "reader"}})
+        # Without a second constraint, a role's bind_secret_id cannot be cleared.
+        api.write(f"auth/approle/role/{name}", {"token_bound_cidrs": "127.0.0.0/8"})
     return ids

@@ -1,6 +1,8 @@
 // Runs in the page before the UI does. It observes and breaks requests, and finds the forms that a user would see.
 
-const LOOKUP = /capabilities|lookup|explain|control-group\/request|manifests|dry_run":true|renew-self/;
+const LOOKUP = /capabilities|lookup|explain|control-group\/request|manifests|renew-self/;
+// A faked response has only the fields without which its page could not be rendered.
+const FAKE_DATA = { address: "https://a.example", join_code: "faked", expire_time: "2100-01-01T00:00:00Z" };
 const nativeFetch = window.fetch;
 const json = (body, status) => Response.json(body, { status });
 const isVisible = (element) => element.checkVisibility();
@@ -9,7 +11,7 @@ const scope = () => [...document.querySelectorAll("dialog[open]")].pop() ?? docu
 const all = (selector, within = scope()) => [...(within?.querySelectorAll(selector) ?? [])].filter(isVisible);
 const submitOf = (form) => all("button:not([type=button])", form).pop();
 const fieldsOf = (form) =>
-  all("input, textarea", form).filter(
+  [...all("input, textarea", form), ...all("select", form)].filter(
     (field) => !field.disabled && !field.readOnly && !["search", "file", "radio"].includes(field.type),
   );
 const valueOf = (field) => (field.type === "checkbox" ? field.checked : field.value);
@@ -18,13 +20,14 @@ window.confirm = () => true;
 window.fetch = async (url, options = {}) => {
   const { method = "GET", body = "" } = options;
   const path = String(url).replace(/.*?\/v1\//, "");
-  const isWrite = method !== "GET" && !LOOKUP.test(path + body);
+  const isWrite = method !== "GET" && !LOOKUP.test(path) && !String(body).includes('"dry_run":true');
   probe.pending++;
   try {
     if (isWrite && probe.writeFault) {
       probe.injected++;
       const status = probe.writeFault;
-      return status === 200 ? json({ request_id: "1", data: {}, warnings: ["INJECTED"] }, 200) : json({ errors: ["INJECTED"] }, status);
+      if (status !== 200) return json({ errors: ["INJECTED"] }, status);
+      return json({ request_id: "1", data: path.endsWith("join-code") ? FAKE_DATA : {}, warnings: ["INJECTED"] }, 200);
     }
     if (method === "GET" && path === probe.failingRead) {
       probe.injected++;
@@ -80,16 +83,22 @@ window.probe = {
   forms: () =>
     all("form").map((form) => ({
       submit: submitOf(form) ? nameOf(submitOf(form)) : "",
-      fields: fieldsOf(form).map((field) => ({ label: nameOf(field), value: valueOf(field), required: field.required })),
+      fields: fieldsOf(form).map((field) => ({
+        label: nameOf(field),
+        value: valueOf(field),
+        required: field.required,
+        options: [...(field.options ?? [])].map((option) => option.value),
+      })),
     })),
   /** Set a form's fields by their positions, and submit it. Returns the browser's objections. */
   async submit(index, values) {
     const form = all("form")[index];
+    const fields = fieldsOf(form);
     for (const [position, value] of values) {
-      const field = fieldsOf(form)[position];
+      const field = fields[position];
       if (field.type !== "checkbox") {
         field.value = value;
-        field.dispatchEvent(new Event("input", { bubbles: true }));
+        for (const type of ["input", "change"]) field.dispatchEvent(new Event(type, { bubbles: true }));
       } else if (field.checked !== value) field.click();
       await new Promise((resolve) => setTimeout(resolve));
     }

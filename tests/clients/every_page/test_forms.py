@@ -13,8 +13,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.heavy]
 _CREATES = re.compile(r"(New|Add|Create|Enable)\b")
 _OPENS_FORM = re.compile(r"(New|Add|Create|Enable|Edit|Settings|Notes|Rename|Delete|Remove|Revoke|Rotate|Disable)\b")
 _NAME = re.compile(r"(Name|Username|Path|Key name)\b")
-# For empty fields in which the server or the browser would reject any other text, by a pattern for the label.
-_VALUES = {}
+# These accept a name again, but must still leave the first object alone. The name of a token or a CA is only a label,
+# the SSH guide offers the existing CA, and the role form for devices gives way to the one that issues a certificate.
+_ACCEPTS_NAME_AGAIN = re.compile(r"tokens: New token|.* > Create CA$|certificates: New device certificate")
 
 
 @pytest.fixture(scope="module", params=PAGES)
@@ -27,18 +28,24 @@ def changed(field):
     value = field["value"]
     if isinstance(value, bool):
         return not value
-    if known := next((text for label, text in _VALUES.items() if re.search(label, field["label"])), None):
-        return known
+    if field["options"]:
+        return next((option for option in field["options"] if option and option != value), value)
     if number := re.match(r"\d+", value):
         return f"{int(number[0]) + 1}{value[number.end() :]}"
     return re.sub(r"(?<=/data/)|(?<=://)|$", "x", value, count=1)
 
 
-def required_values(form, name="twice"):
+def required_values(ui, form, name):
+    """Return a value for each field without which the browser or the server would reject the form."""
+    known = {
+        "engines/secret/totp/": {"Key": "JBSWY3DPEHPK3PXP"},
+        "engines/secret/ssh/": {"Key type": "ca", "Allow user certificates": True},
+        "snapshots": {"Directory": str(ui.directory / "snapshots")},
+    }.get(form.address, {})
     return [
-        (position, name if position == name_position(form) else changed(field))
+        (position, name if position == name_position(form) else known.get(field["label"]) or changed(field))
         for position, field in enumerate(form.fields)
-        if position == name_position(form) or (field["required"] and not field["value"])
+        if position == name_position(form) or field["label"] in known or (field["required"] and not field["value"])
     ]
 
 
@@ -52,7 +59,11 @@ def edits_of(form):
     """Return a change for the first two fields of a form that saves an existing object."""
     if form.submit != "Save" or _CREATES.match(form.button):
         return []
-    return [(position, changed(field)) for position, field in enumerate(form.fields[:2])]
+    return [
+        (position, changed(field))
+        for position, field in enumerate(form.fields)
+        if field["label"] != "Local secret IDs"  # As in Vault, an existing AppRole rejects a change of this one.
+    ][:2]
 
 
 def submit(ui, form, values):
@@ -81,15 +92,15 @@ def test_changing_a_field_back_restores_it_and_a_change_made_elsewhere_survives(
         save(ui, form, [first])
         save(ui, form, [(0, original[0])])
         assert stored(ui, form) == original, str(form)
-        if others:
+        for position, value in others:
             with ui.page.in_new_tab():
                 ui.prepare_tab()
                 ui.open(form.address, form.button)
-                save(ui, form, others)
-                elsewhere = stored(ui, form)[1]
+                save(ui, form, [(position, value)])
+                elsewhere = stored(ui, form)[position]
             submit(ui, form, [first])  # It may refuse, but must not undo the other change.
-            assert stored(ui, form)[1] == elsewhere != original[1], str(form)
-            save(ui, form, list(enumerate(original[:2])))
+            assert stored(ui, form)[position] == elsewhere != original[position], str(form)
+            save(ui, form, [(0, original[0]), (position, original[position])])
 
 
 def test_a_warning_is_visible_and_a_failure_is_never_a_success(ui, forms):
@@ -98,7 +109,7 @@ def test_a_warning_is_visible_and_a_failure_is_never_a_success(ui, forms):
             if status == 500 or not ui.probe("alerts"):
                 ui.open(form.address, form.button)
             ui.page.run("probe.writeFault = arguments[0]; probe.injected = 0", status)
-            submit(ui, form, edits_of(form)[:1] or required_values(form, "failing"))
+            submit(ui, form, edits_of(form)[:1] or required_values(ui, form, "failing"))
             if not ui.page.run("return probe.injected"):
                 assert not edits_of(form), f"{form}: {ui.probe('alerts')}"
                 break  # It only searches or computes.
@@ -113,9 +124,12 @@ def test_creating_a_name_again_never_changes_the_first_object(ui, forms):
     for number, form in enumerate(each for each in forms if name_position(each) is not None):
         name = f"twice{PAGES.index(form.address)}-{number}"
         ui.open(form.address, form.button)
-        submit(ui, form, required_values(form, name))
+        submit(ui, form, required_values(ui, form, name))
         assert ui.probe("alerts") == "", str(form)
         paths = [write["path"] for write in ui.page.run("return probe.writes")]
+        if not paths:
+            assert form.submit == "Next" or form.button == "Add a rule", str(form)  # They only lead to an editor.
+            continue
 
         def read(paths=paths, name=name):
             candidates = (each for path in paths for each in (path, f"{path}/{name}", f"{path}/name/{name}"))
@@ -126,6 +140,7 @@ def test_creating_a_name_again_never_changes_the_first_object(ui, forms):
         before = read()
         for again in (name, name.upper()):
             ui.open(form.address, form.button)
-            objections = ui.probe("submit", form.index, required_values(form, again))
-            assert again != name or objections or ui.probe("alerts"), str(form)
+            objections = ui.probe("submit", form.index, required_values(ui, form, again))
+            if again == name and not _ACCEPTS_NAME_AGAIN.match(str(form)):
+                assert objections or ui.probe("alerts"), str(form)
             assert read() == before, str(form)

@@ -12,6 +12,7 @@ from .pages import ADDRESSES, PAGES, PAIRS
 
 pytestmark = [pytest.mark.slow, pytest.mark.heavy]
 
+_MENU_READ = "sys/internal/ui/mounts"
 _CHANGES_WITH_TIME = re.compile(r"just now|\d+ (second|minute|hour)s?( ago)?")
 
 
@@ -40,11 +41,20 @@ def test_every_failed_read_is_shown(ui, address):
     ui.load(other)
     ui.page.run("probe.reads = []")
     ui.go(address)
-    hidden = []
-    for path in dict.fromkeys(ui.page.run("return probe.reads")):
+    hidden, reads = [], ui.page.run("return probe.reads")
+    reads.remove(_MENU_READ)  # The menu reloads on each page, and keeps its entries if that fails.
+    for path in dict.fromkeys(reads):
         ui.go(other)
         ui.page.run("probe.failingRead = arguments[0]; probe.injected = 0", path)
         ui.go(address)
         if ui.page.run("probe.failingRead = ''; return probe.injected") and not ui.probe("alerts"):
             hidden.append(path)
     assert hidden == []
+
+
+def test_a_menu_that_could_not_be_loaded_says_so(ui):
+    with ui.page.in_new_tab():
+        ui.prepare_tab()
+        ui.page.run_before_each_page(f"if (window.probe) probe.failingRead = '{_MENU_READ}'")
+        ui.load("seal")
+        assert "INJECTED" in ui.probe("alerts")
