@@ -6,29 +6,9 @@ from caveau.tests.upgrades.changes.comparison import Api
 
 # A route that ends in a slash has a path. Each tuple has objects of one kind, and NAME stands for an ID.
 ADDRESSES = {
-    **dict.fromkeys(
-        [
-            "account",
-            "applications",
-            "audit",
-            "certificates",
-            "cluster",
-            "encryption",
-            "engines",
-            "import",
-            "machines",
-            "people",
-            "policies",
-            "seal",
-            "secrets",
-            "setup",
-            "share",
-            "snapshots",
-            "start",
-            "tokens",
-        ],
-        (),
-    ),
+    **dict.fromkeys(("account", "applications", "audit", "certificates", "cluster", "encryption", "engines"), ()),
+    **dict.fromkeys(("import", "machines", "people", "policies", "seal", "secrets", "setup", "share"), ()),
+    **dict.fromkeys(("snapshots", "start", "tokens"), ()),
     "applications/": [("wiki", "chat")],
     "approve/": [("{request_a}", "{request_b}")],
     "authority/": [("pki/", "pki2/")],
@@ -108,5 +88,5 @@ def fill(api: Api) -> dict[str, str]:
     for name in ("nas", "router"):
         api.write("identity/machine", {"name": name, "grants": {f"secret/{name}/": "reader"}})
         # Without a second constraint, a role's bind_secret_id cannot be cleared.
-        api.write(f"auth/approle/role/{name}", {"token_bound_cidrs": "127.0.0.0/8"})
+        api.write(f"auth/approle/role/{name}", {"secret_id_bound_cidrs": "127.0.0.0/8"})
     return ids

@@ -13,6 +13,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.heavy]
 _CREATES = re.compile(r"(New|Add|Create|Enable)\b")
 _OPENS_FORM = re.compile(r"(New|Add|Create|Enable|Edit|Settings|Notes|Rename|Delete|Remove|Revoke|Rotate|Disable)\b")
 _NAME = re.compile(r"(Name|Username|Path|Key name)\b")
+# As in Vault, an existing AppRole rejects a change of the first, and a read of it omits the second.
+_UNCHECKED_FIELDS = ("Local secret IDs", "Role ID")
 # These accept a name again, but must still leave the first object alone. The name of a token or a CA is only a label,
 # the SSH guide offers the existing CA, and the role form for devices gives way to the one that issues a certificate.
 _ACCEPTS_NAME_AGAIN = re.compile(r"tokens: New token|.* > Create CA$|certificates: New device certificate")
@@ -62,7 +64,7 @@ def edits_of(form):
     return [
         (position, changed(field))
         for position, field in enumerate(form.fields)
-        if field["label"] != "Local secret IDs"  # As in Vault, an existing AppRole rejects a change of this one.
+        if field["label"] not in _UNCHECKED_FIELDS
     ][:2]
 
 
