@@ -161,7 +161,7 @@ class NodeStorage:
     async def reopen_when_writable(
         self, failed_log: RaftLog, wait_before_retry: Callable[[], Awaitable[bool]]
     ) -> RaftLog | None:
-        """Wait until a full disk accepts writes again, and return the log as recovered from it. Returns None as soon as
+        """Wait until files can be created again, and return the log as recovered from the disk. Returns None as soon as
         ``wait_before_retry`` returns False."""
         disk = self._disk
         assert disk is not None
@@ -175,7 +175,7 @@ class NodeStorage:
             try:
                 await self.close_log(failed_log, ignore_errors=True)
                 return await asyncio.to_thread(self._recover_after_full_disk, disk, failed_log)
-            except StoreError as error:
+            except (StoreError, OSError) as error:
                 _log.error("this node cannot resume yet: %s", error)
         return None
 

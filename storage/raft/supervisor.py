@@ -1,4 +1,4 @@
-"""Starts and stops a node's ``NodeLoop``, and restarts it after a full disk or after damage that can be healed."""
+"""Starts and stops a node's ``NodeLoop``, and restarts it after a shortage or after damage that can be healed."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..table import sqlite_store_error
 from .consensus.election import LogDiverged
 from .consensus.raft import RemovedFromCluster
 from .group_commit import GroupCommit
-from .log.disk import is_disk_full, is_read_only
+from .log.disk import is_disk_full, is_read_only, is_shortage
 from .log.raft_log import RaftLog
 from .log.wal import SEGMENT_BYTES
 from .monitoring import EventDispatcher
@@ -27,6 +27,7 @@ _log = logging.getLogger("caveau.storage.raft.driver")
 _DISK_RETRY_INTERVAL_SECONDS = 2.0
 _DISK_FULL_HINT = f"The node resumes automatically once there is free space for {SEGMENT_BYTES >> 20} MiB"
 _READ_ONLY_HINT = "Download a snapshot before any restart. The node resumes automatically once the disk is writable"
+_SHORTAGE_HINT = "The node resumes automatically once it can open files and allocate memory again"
 _DIVERGED_HINT = (
     'Either node may have the only good copy, so read "Raft errors" in docs/troubleshooting.md before you empty a data '
     "directory"
@@ -34,6 +35,15 @@ _DIVERGED_HINT = (
 _RECOVERING = "the files of this node are damaged. It resumes in a few seconds, and gets a good copy from its peers"
 _HEALING = "the files of this node are damaged, and it is trying to heal itself; try again"
 _MIN_HEALING_INTERVAL_SECONDS = 2.0
+
+
+def _resumption_hint(error: BaseException) -> str:
+    """Return when the node resumes after an error, or an empty string if the error means that the disk is unreliable."""
+    if is_shortage(error):
+        return _SHORTAGE_HINT
+    if is_read_only(error):
+        return _READ_ONLY_HINT
+    return _DISK_FULL_HINT if is_disk_full(error) else ""
 
 
 class Supervisor:
@@ -98,7 +108,7 @@ class Supervisor:
         await self._storage.stop()
 
     async def _run(self) -> None:
-        """Run the node until it is closed or fails. It resumes after a full disk, and after damage that can be
+        """Run the node until it is closed or fails. It resumes after a shortage, and after damage that can be
         healed. After an unexpected error, its state in memory is unknown, so the server must exit."""
         while True:
             can_resume, damage = False, None
@@ -106,13 +116,13 @@ class Supervisor:
                 await self.open_node_loop.run(self.closing)
                 return
             except (StoreError, OSError) as error:
-                can_resume = is_disk_full(error)
+                hint = _resumption_hint(error)
+                can_resume = bool(hint)
                 reason = str(error if isinstance(error, StoreError) else sqlite_store_error(self._path, error))
                 if isinstance(error, StorageDamaged) and self._can_recover_from_peers():
                     damage, reason = error, _RECOVERING  # the error's own advice is for a single node
                 elif isinstance(error, StorageDamaged) and self._may_heal_alone():
                     damage, reason = error, _HEALING
-                hint = _READ_ONLY_HINT if is_read_only(error) else _DISK_FULL_HINT
                 self._fail(f"{reason}. {hint}" if can_resume else reason)
             except LogDiverged as error:
                 self._fail(f"{error}. {_DIVERGED_HINT}")
@@ -130,7 +140,7 @@ class Supervisor:
             elif can_resume and (
                 log := await self._storage.reopen_when_writable(self.open_node_loop.raft.log, self._wait_before_retry)
             ):
-                _log.warning("disk space is available again: this node is resuming")
+                _log.warning("the Raft log can be written again: this node is resuming")
             if log is None or not await self._resume(log):
                 return
 

@@ -1,4 +1,4 @@
-"""Every request of the differential scenarios that the previous release served still works, with all response fields."""
+"""Every request of the differential scenarios that the previous release served still works, with all its fields."""
 
 from __future__ import annotations
 

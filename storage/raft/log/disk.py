@@ -18,26 +18,38 @@ _DISK_FULL_ERRNOS = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}
 _DISK_FULL_SQLITE_CODES = {
     sqlite3.SQLITE_FULL, sqlite3.SQLITE_READONLY, sqlite3.SQLITE_IOERR_WRITE, sqlite3.SQLITE_IOERR_SHMSIZE,
 }  # fmt: skip
+_SHORTAGE_ERRNOS = {errno.EMFILE, errno.ENFILE, errno.ENOMEM, errno.ENOBUFS}
+# SQLite does not tell why it cannot open a file. Whatever the reason is, it has not changed that file.
+_SHORTAGE_SQLITE_CODES = {
+    sqlite3.SQLITE_CANTOPEN, sqlite3.SQLITE_NOMEM, sqlite3.SQLITE_IOERR_NOMEM, sqlite3.SQLITE_IOERR_SHMOPEN,
+    sqlite3.SQLITE_IOERR_SHMMAP,
+}  # fmt: skip
 
 
-def is_disk_full(error: BaseException | None) -> bool:
+def _system_codes(error: BaseException | None) -> tuple[int | None, int]:
+    """Return the errno and the SQLite code of the first system error among an error and its causes."""
+    while error is not None and not isinstance(error, OSError | sqlite3.Error):
+        error = error.__cause__
+    return getattr(error, "errno", None), getattr(error, "sqlite_errorcode", 0)
+
+
+def is_disk_full(error: BaseException) -> bool:
     """Return whether an error, or its cause, means that the disk is full or read-only. That can be temporary and leaves
-    the data intact, whereas after any other error the disk cannot be trusted."""
-    while error is not None:
-        if isinstance(error, OSError):
-            return error.errno in _DISK_FULL_ERRNOS
-        if isinstance(error, sqlite3.Error):
-            code = getattr(error, "sqlite_errorcode", 0)
-            return code in _DISK_FULL_SQLITE_CODES or code & 0xFF == sqlite3.SQLITE_READONLY
-        error = error.__cause__
-    return False
+    the data intact."""
+    number, code = _system_codes(error)
+    return number in _DISK_FULL_ERRNOS or code in _DISK_FULL_SQLITE_CODES or code & 0xFF == sqlite3.SQLITE_READONLY
 
 
-def is_read_only(error: BaseException | None) -> bool:
+def is_read_only(error: BaseException) -> bool:
     """Return whether an error, or its cause, means that the file system is read-only."""
-    while error is not None and not isinstance(error, OSError):
-        error = error.__cause__
-    return error is not None and error.errno == errno.EROFS
+    return _system_codes(error)[0] == errno.EROFS
+
+
+def is_shortage(error: BaseException) -> bool:
+    """Return whether an error, or its cause, means that the process is out of file descriptors or memory. That can be
+    temporary and leaves the data intact."""
+    number, code = _system_codes(error)
+    return number in _SHORTAGE_ERRNOS or code in _SHORTAGE_SQLITE_CODES
 
 
 class File(Protocol):

@@ -67,7 +67,7 @@ def test_a_leader_with_a_full_disk_is_replaced_and_recovers_automatically(tmp_pa
         assert stored
         until(lambda: a.get("sys/health")[0] == 473)
         assert a.server.pid == pid
-        assert "disk space is available again" in a.log
+        assert "this node is resuming" in a.log
         until(lambda: a.get("kv/after", cluster.token)[0] == 200)  # It has found the leader.
         for name in stored:
             status, response = a.get(f"kv/{name}", cluster.token)

@@ -83,7 +83,7 @@ class QuotaFile:
         self._inner.close()
 
 
-@pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS])
+@pytest.mark.parametrize("error", [errno.ENOSPC, errno.EROFS, errno.EMFILE, errno.ENOMEM])
 @pytest.mark.simulated
 async def test_a_leader_with_a_full_disk_steps_down_and_resumes_when_there_is_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, error: int
