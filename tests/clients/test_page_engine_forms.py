@@ -108,7 +108,8 @@ def test_an_edit_keeps_a_change_that_was_made_elsewhere(page, client, name, open
 
 def test_deleting_a_connection_names_its_roles(page, client, name, open_engine):
     open_engine("database", reader={"db_name": "shop"}, unrelated={"db_name": "other"})
-    connection = {"plugin_name": "postgresql-database-plugin", "connection_url": "postgresql://127.0.0.1:1/shop"}
+    url = "postgresql://{{username}}:{{password}}@127.0.0.1:1/shop"
+    connection = {"plugin_name": "postgresql-database-plugin", "connection_url": url, "username": "a", "password": "b"}
     client.write_data(f"{name}/config/shop", data=connection | {"verify_connection": False})
     page.run("location.reload()")
     page.click("Delete shop")
@@ -126,3 +127,4 @@ def test_a_mount_at_an_awkward_path_is_tuned_and_tuned_back(page, client):
         page.click("Save")
         page.wait_for_text("Saved.")
         assert client.sys.list_mounted_secrets_engines()["data"]["a#100%/"]["description"] == description
+    client.sys.disable_secrets_engine("a%23100%25")  # the other tests use the same server

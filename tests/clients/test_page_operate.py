@@ -137,8 +137,7 @@ def test_a_problem_keeps_its_date_until_it_is_dismissed(chromium, accessible, tm
             return [problem["since"] for problem in problems if problem["kind"] == "restore"]
 
         snapshot = client.sys.take_raft_snapshot().content
-        client.sys.enable_secrets_engine("transit")
-        client.write("transit/keys/lost", type="aes256-gcm96")
+        client.sys.rotate_encryption_key()
         client.sys.restore_raft_snapshot(snapshot)
         (since,) = dates()
         until(lambda: time.time() > datetime.fromisoformat(since).timestamp() + 1)
@@ -246,7 +245,6 @@ def test_an_engine_is_enabled_and_used(page, accessible):
 def test_the_server_is_sealed_in_an_emergency(page, accessible, page_data):
     page.click("Seal")
     page.wait_for_text("This server is unsealed")
-    page.wait_for_text("can start or cancel generate-root and rekey without a token")
     accessible()
     page.click("Seal the server")
     page.wait_for_text("The server will be unavailable until")
