@@ -28,7 +28,7 @@ from ...framework.toolkit.kv_backend import ExportedSecret, KvBackend
 from ...framework.toolkit.large_responses import load_for_response
 from ...framework.wire import parse_duration
 from . import paths
-from .records import Secret, SecretWithHistory
+from .records import Secret, SecretWithHistory, is_readable
 from .search_cache import SearchTextCache
 from .serialization import serialize_data
 
@@ -148,12 +148,16 @@ class KvV1(KvBackend):
     async def import_secret(self, name: str, kept: ExportedSecret, caller: Caller) -> tuple[str, ...]:
         """Import an exported secret as ``name``, and return descriptions of the parts that were left out.
 
-        Raises InvalidRequest if ``name`` exists, or unless the secret has exactly one version, with data.
+        Raises InvalidRequest if ``name`` exists, or unless the secret has exactly one version, which is not deleted.
         """
         history: SecretWithHistory = kept.content
-        text = history.data.get(str(history.secret.current_version))
-        if text is None or len(history.secret.versions) > 1:
-            raise InvalidRequest("KV version 1 keeps only one version of a secret, and cannot store deleted versions")
+        number, versions = str(history.secret.current_version), history.secret.versions
+        text = history.data.get(number)
+        if text is None or len(versions) > 1 or not is_readable(versions[number], self.clock.time()):
+            raise InvalidRequest(
+                f"{self.context.mount_point}{name}: KV version 1 keeps only one version of a secret, and cannot store "
+                "deleted versions"
+            )
 
         async def store(req: Request, p: SecretData) -> None:
             if req.existing:

@@ -95,6 +95,21 @@ async def test_secrets_of_version_1_become_the_first_version(server):
     assert await value(server, "app") == "two"
 
 
+@pytest.mark.parametrize("route", ["move", "copy"])
+@pytest.mark.parametrize("cause", ["deleted", "expired"])
+async def test_version_1_does_not_revive_a_deleted_secret(server, route, cause):
+    await server.call("update", "kv-v2/config", {"delete_version_after": "1h"})
+    await write(server, "team/app", "one")
+    await server.call("update", "sys/copy", {"from": "kv-v2/team", "to": "kv-v1/earlier"})
+    if cause == "deleted":
+        await server.call("delete", "kv-v2/data/team/app")
+    else:
+        server.clock.advance(3601)
+    with pytest.raises(InvalidRequest, match=r"kv-v1/team/app: .* cannot store deleted versions"):
+        await server.call("update", f"sys/{route}", {"from": "kv-v2/team", "to": "kv-v1/team"})
+    assert (await server.call("list", "kv-v1/")).data["keys"] == ["earlier/"]
+
+
 @pytest.mark.parametrize(
     ("source", "target", "problem"),
     [
