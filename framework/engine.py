@@ -61,6 +61,15 @@ class System(Protocol):
     async def generate_password(self, policy: str) -> str:
         """Generate a password with a password policy. Raises InvalidRequest if there is no such policy."""
 
+    async def follows_password_policy(self, policy: str, password: str) -> bool:
+        """Return whether a password policy could have generated ``password``, or True if there is no such policy."""
+
+    async def last_lockdown(self) -> str:
+        """Return a value that changes with each lockdown. It is empty before the first one.
+
+        Store it with a secret that is to be used later. If it has changed by then, the secret has leaked.
+        """
+
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
         """Resolve the registered database plugin ``name``, or return None if the built-in plugin is used.
 

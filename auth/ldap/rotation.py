@@ -83,7 +83,8 @@ class LdapLogins(LoginRoutes):
             if (current := await self.config(storage)) is not None:
                 self.store_config(storage, current, replace(current, next_bindpass=password))
 
-        details = {"binddn": config.binddn, "password": password, "old": config.bindpass}
+        lockdown = await self.system.last_lockdown()
+        details = {"binddn": config.binddn, "password": password, "old": config.bindpass, "lockdown": lockdown}
         async with self.system.intend("rotation", details) as intent:
             await self.system.transact(announce)
             await self.run_ldap(target, lambda directory: directory.replace_password(password))
@@ -92,7 +93,7 @@ class LdapLogins(LoginRoutes):
     @recover("rotation")
     async def settle_rotation(self, req: Request, intent: Intent) -> None:
         """Recover from an interrupted rotation: store the new password if the directory has it or accepts it on
-        retry.
+        retry. Then replace it if it is from before a lockdown, or violates the current password policy.
         """
         password = intent.details["password"]
         async with self._rotation_lock:
@@ -104,11 +105,14 @@ class LdapLogins(LoginRoutes):
             if await self.run_ldap(changed, lambda directory: directory.accepts_bind_credentials()) or (
                 unchanged and await self.run_ldap(target, lambda directory: directory.retry_password_change(password))
             ):
-                await self.system.transact(partial(self._store_password, old=config, password=password))
+                config = await self.system.transact(partial(self._store_password, old=config, password=password))
+                has_leaked = intent.details.get("lockdown", "") != await self.system.last_lockdown()
+                if has_leaked or not await self.system.follows_password_policy(config.password_policy, password):
+                    await self._replace_password(config)
 
-    async def _store_password(self, storage: View, old: Config, password: str) -> None:
-        """Store the rotated password. Raises Unavailable if the bind credentials have changed since ``old`` was
-        read.
+    async def _store_password(self, storage: View, old: Config, password: str) -> Config:
+        """Store the rotated password, and return the new configuration. Raises Unavailable if the bind credentials
+        have changed since ``old`` was read.
         """
         config, now = await self.config(storage), self.clock.time()
         if config is None or (config.binddn, config.bindpass) != (old.binddn, old.bindpass):
@@ -116,4 +120,6 @@ class LdapLogins(LoginRoutes):
             raise Unavailable("bindpass was changed by a concurrent request")
         due = config.schedule.next_rotation(now) if config.due else 0.0
         changed = replace(config, bindpass=password, next_bindpass="", previous_bindpass=config.bindpass)
-        self.store_config(storage, config, replace(changed, due=due, rotated=now))
+        changed = replace(changed, due=due, rotated=now)
+        self.store_config(storage, config, changed)
+        return changed

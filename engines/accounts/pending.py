@@ -6,6 +6,7 @@ can find out after a restart which password is accepted, and use that one immedi
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
 from typing import Protocol
 
@@ -13,6 +14,7 @@ import orjson
 
 from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.intact_reads import get_intact
 
 
 class AccountError(CaveauError):
@@ -49,7 +51,7 @@ class PendingPasswords:
     """Stores the pending passwords of one kind of account, by account name."""
 
     def __init__(self, kind: str) -> None:
-        self._prefix = f"pending/{kind}/"
+        self._prefix, self._stamps = f"pending/{kind}/", f"pending-stamp/{kind}/"
 
     async def passwords(self, storage: ReadView, name: str) -> list[str]:
         """Return the pending passwords, oldest first. There are several if earlier rotations are incomplete."""
@@ -57,9 +59,18 @@ class PendingPasswords:
         passwords: list[str] = [] if raw is None else orjson.loads(raw)
         return passwords
 
-    async def add(self, storage: View, name: str, password: str) -> None:
-        """Append a password to the pending passwords of the account ``name``."""
+    async def add(self, storage: View, name: str, password: str, lockdown: str = "") -> None:
+        """Append a password to the pending passwords of the account ``name``.
+
+        ``lockdown`` is ``System.last_lockdown`` from when the password was generated.
+        """
         storage.put(self._prefix + name, orjson.dumps([*await self.passwords(storage, name), password]))
+        if lockdown:
+            storage.put(self._stamps + name, _stamp(password, lockdown))
+
+    async def has_leaked(self, storage: ReadView, name: str, newest: str, lockdown: str) -> bool:
+        """Return whether the ``newest`` pending password may be from before the last ``lockdown``."""
+        return bool(lockdown) and await get_intact(storage, self._stamps + name) != _stamp(newest, lockdown)
 
     async def remove(self, storage: View, name: str, password: str) -> None:
         """Remove a password whose rotation has completed or failed, together with all older ones."""
@@ -69,11 +80,17 @@ class PendingPasswords:
         if remaining := passwords[passwords.index(password) + 1 :]:
             storage.put(self._prefix + name, orjson.dumps(remaining))
         else:
-            storage.delete(self._prefix + name)
+            self.clear(storage, name)
 
     def clear(self, storage: View, name: str) -> None:
         """Delete all pending passwords of the account ``name``."""
         storage.delete(self._prefix + name)
+        storage.delete(self._stamps + name)
+
+
+def _stamp(password: str, lockdown: str) -> bytes:
+    """The stamp covers the password, so it does not vouch for one that a repair has taken from a snapshot."""
+    return hashlib.sha256(f"{lockdown} {password}".encode()).hexdigest().encode()
 
 
 async def find_accepted_password(account: Account, passwords: Sequence[str]) -> str | None:

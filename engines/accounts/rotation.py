@@ -8,7 +8,8 @@
     await roles.recover_rotation(intent)    # in the @recover("static") method
 
 A new password is stored as pending before it is sent to the external system. After a crash at any step, storage
-therefore contains a password that works.
+therefore contains a password that works. No rotation ends with a pending password from before a lockdown, or with one
+that the current password policy forbids.
 """
 
 from __future__ import annotations
@@ -118,6 +119,10 @@ class PasswordRotator(ABC, Generic[R]):
     @abstractmethod
     async def generate_password(self, name: str, record: R) -> str:
         """Generate a new password for the account."""
+
+    @abstractmethod
+    async def password_policy(self, record: R) -> str:
+        """Return the name of the password policy that ``generate_password`` uses, or "" if it uses none."""
 
     @abstractmethod
     def rotation_event(self, name: str, record: R) -> RotationEvent:
@@ -236,13 +241,27 @@ class PasswordRotator(ABC, Generic[R]):
                 return
             event = self.rotation_event(name, record)
             with notify_on_failure(system, event.types, event.path, event.details), self.rotation_guard(name):
+                is_outdated = await self._is_pending_outdated(name, record)
                 record = await self._store_accepted_password(name, record)
+                if record is None:
+                    return
                 # Storing a password completes a check-in, after which another client may have the account.
-                if record is None or (unless is not None and not is_scheduled and unless(record)):
+                if unless is not None and not (is_scheduled or is_outdated) and unless(record):
                     return
                 await self.check_rotatable(name, record)
-                if not await self._reuse_pending_password(name, record, is_scheduled=is_scheduled):
+                if is_outdated or not await self._reuse_pending_password(name, record, is_scheduled=is_scheduled):
                     await self._set_new_password(name, record)
+
+    async def _is_pending_outdated(self, name: str, record: R) -> bool:
+        """Return whether the newest pending password has leaked, or violates the password policy."""
+        if not (pending := await self._pending_passwords(name, record)):
+            return False
+        system, lockdown = self.engine.system, await self.engine.system.last_lockdown()
+        has_leaked = await system.transact(lambda view: self.pending.has_leaked(view, name, pending[-1], lockdown))
+        return has_leaked or not await self._follows_policy(record, pending[-1])
+
+    async def _follows_policy(self, record: R, password: str) -> bool:
+        return await self.engine.system.follows_password_policy(await self.password_policy(record), password)
 
     async def _pending_passwords(self, name: str, record: R) -> list[str]:
         if self.is_new(record):  # An earlier attempt to create a record of this name may have been for another account.
@@ -283,10 +302,10 @@ class PasswordRotator(ABC, Generic[R]):
 
     async def _set_new_password(self, name: str, record: R) -> None:
         system, account = self.engine.system, await self.get_account(name, record)
-        password = await self.generate_password(name, record)
-        details = {"name": name, "password": password, **self.account_identity(record)}
+        lockdown, password = await system.last_lockdown(), await self.generate_password(name, record)
+        details = {"name": name, "password": password, "lockdown": lockdown, **self.account_identity(record)}
         async with system.intend(self.kind, details) as intent:
-            await system.transact(lambda view: self.pending.add(view, name, password))
+            await system.transact(lambda view: self.pending.add(view, name, password, lockdown))
             try:
                 await account.set_password(password)
             except UnverifiableRejection:
@@ -319,7 +338,12 @@ class PasswordRotator(ABC, Generic[R]):
                         await self.get_account(name, record), password, self.get_password(record)
                     )
                 if completed:
-                    await system.transact(partial(self._store_password, name=name, old=record, password=password))
+                    has_leaked = intent.details.get("lockdown", "") != await system.last_lockdown()
+                    is_outdated = has_leaked or not await self._follows_policy(record, password)
+                    store = partial(self._store_password, name=name, old=record, password=password)
+                    if (record := await system.transact(store)) is not None and is_outdated:
+                        with self.rotation_guard(name):
+                            await self._set_new_password(name, record)
                     return
             elif record is not None and await self._has_arrived_late(name, record, password):
                 await system.transact(lambda view: self.pending.add(view, name, password))

@@ -17,7 +17,7 @@ _HOUR, _TWO_YEARS = 3600, 17520 * 3600
 
 StaticSecret: TypeAlias = Mapping[str, Any]
 """A secret with its ``application``, ``key_id``, ``text`` (empty: unknown), and the times ``starts`` and ``ends``, in
-seconds since the epoch."""
+seconds since the epoch. ``lockdown`` is ``System.last_lockdown`` from when it was created."""
 
 
 @record_class(frozen=True, slots=True)
@@ -81,6 +81,12 @@ class StaticRole(Settings):
     def needs_next_secret(self, now: float) -> bool:
         """Return whether seamless rotation still has to create the next secret."""
         return self.seamless_rotation and bool(self.secrets) and self.secrets[-1]["starts"] <= now
+
+    def retire_leaked_next(self, lockdown: str) -> StaticRole:
+        """Return the role with its next secret moved to ``retired``, if that is from before the last ``lockdown``."""
+        if len(self.secrets) < 2 or self.secrets[-1].get("lockdown", "") == lockdown:
+            return self
+        return replace(self, secrets=self.secrets[:-1], retired=(*self.retired, self.secrets[-1]))
 
     def retire_expired(self, now: float) -> StaticRole:
         """Return the role with its expired secrets moved to ``retired``. The newest secret always stays."""

@@ -161,7 +161,7 @@ class StaticRoleRoutes(CredentialRoutes):
     async def _reconcile_secrets(self, name: str, role: StaticRole) -> StaticRole:
         """Create a role's next secret if it is missing, and remove retired ones. Raises InvalidRequest on failure."""
         now = self.clock.time()
-        role = role.retire_expired(now)
+        role = role.retire_leaked_next(await self.system.last_lockdown()).retire_expired(now)
         if role.needs_next_secret(now):
             role = await self._add_static_secret(name, role, max(role.secrets[-1]["ends"] - role.grace, now))
         applications = (await self.principals()).applications
@@ -184,7 +184,7 @@ class StaticRoleRoutes(CredentialRoutes):
             secret = await applications.add_secret(application, secret_name, ends, starts)
             record = {
                 "application": application, "key_id": secret.key_id, "text": secret.text, "starts": starts,
-                "ends": ends, "created": now,
+                "ends": ends, "created": now, "lockdown": await self.system.last_lockdown(),
             }  # fmt: skip
             return await self._store(name, replace(role, secrets=(*role.secrets, record)), settles=intent)
 

@@ -74,6 +74,10 @@ class Connection(AutomatedRotation):
         """The serialized plugin name, version and details. The plugin must be reopened only if these change."""
         return dumps([self.plugin_name, self.plugin_version, self.details])
 
+    def password_policy_for(self, credential_config: Mapping[str, Any]) -> str:
+        """Return the password policy of a role on this connection."""
+        return credential_config.get("password_policy") or self.password_policy
+
     @property
     def root_user(self) -> str:
         """The name of the root user. Raises InvalidRequest if the settings do not allow its password to be rotated."""

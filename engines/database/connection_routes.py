@@ -214,8 +214,7 @@ class ConnectionRoutes(LeftoverRoutes):
         """
         if kind != "password":
             return await generate_rsa_key(config)
-        policy = config.get("password_policy") or connection.password_policy
-        return await passwords.generate(self.system, policy)
+        return await passwords.generate(self.system, connection.password_policy_for(config))
 
     def _close_all(self, name: str) -> None:
         """Close the plugin instances of a connection, including those of its static roles if it is self-managed."""
@@ -465,6 +464,9 @@ class RootPasswordRotator(PasswordRotator[Connection]):
 
     async def generate_password(self, name: str, record: Connection) -> str:
         return await self.engine.generate_secret("password", {}, record)
+
+    async def password_policy(self, record: Connection) -> str:
+        return record.password_policy
 
     @contextlib.contextmanager
     def rotation_guard(self, name: str) -> Iterator[None]:

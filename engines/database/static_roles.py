@@ -138,6 +138,12 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
         connection, _ = await self.engine.connect(record.db_name, (record.username, record.password))
         return await self.engine.generate_secret(record.credential_type, record.credential_config, connection)
 
+    async def password_policy(self, record: StaticRole) -> str:
+        if record.credential_type != "password":
+            return ""
+        connection = await self.engine.system.transact(lambda view: self.engine.load_connection(view, record.db_name))
+        return connection.password_policy_for(record.credential_config)
+
     def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["database/static-creds-create", *(["database/rotate"] if record.rotated else [])]

@@ -87,6 +87,9 @@ class RootPasswordRotator(PasswordRotator[Config]):
     async def generate_password(self, name: str, record: Config) -> str:
         return await self.engine.generate_password(record)
 
+    async def password_policy(self, record: Config) -> str:
+        return record.password_policy
+
 
 def check_encrypted(config: Config) -> None:
     """Raise InvalidRequest if the schema is Active Directory and TLS is off, because password changes would fail."""

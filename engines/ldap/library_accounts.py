@@ -115,6 +115,9 @@ class LibraryPasswordRotator(PasswordRotator[LibraryAccount]):
     async def generate_password(self, name: str, record: LibraryAccount) -> str:
         return await self.engine.generate_password(await self.engine.require_config())
 
+    async def password_policy(self, record: LibraryAccount) -> str:
+        return (await self.engine.require_config()).password_policy
+
     def rotation_event(self, name: str, record: LibraryAccount) -> RotationEvent:
         """Return the check-in event to publish when the account's password is rotated. An account that is not yet
         ``ready`` publishes none.

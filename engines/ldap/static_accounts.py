@@ -153,6 +153,9 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
     async def generate_password(self, name: str, record: StaticRole) -> str:
         return await self.engine.generate_password(await self.engine.require_config(), record.password_policy)
 
+    async def password_policy(self, record: StaticRole) -> str:
+        return record.password_policy or (await self.engine.require_config()).password_policy
+
     def rotation_event(self, name: str, record: StaticRole) -> RotationEvent:
         """Return the events for a new password. Setting a role's first password does not count as a rotation."""
         types = ["ldap/static-creds-create", *(["ldap/rotate"] if record.rotated else [])]

@@ -200,6 +200,9 @@ class RootPasswordRotator(PasswordRotator[Connection]):
     async def generate_password(self, name: str, record: Connection) -> str:
         return await passwords.generate(self.engine.system, record.password_policy, PASSWORD_LENGTH)
 
+    async def password_policy(self, record: Connection) -> str:
+        return record.password_policy
+
 
 class RootUserRoutes(ConfigRoutes):
     @update("rotate-root", external=True, not_in_vault=True)

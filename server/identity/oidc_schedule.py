@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Final
 
 from ...framework import View
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 ROTATION_KIND: Final = "oidc-key"
 CODE_KIND: Final = "oidc-code"
+NAMED_KEY: Final = re.compile(r"namespaces/[^/]+/identity/oidc/key/[^/]+")
 
 
 def register(router: Router, expiry: Expiry) -> None:
@@ -45,8 +47,14 @@ async def replace_leaked_keys(store: Store) -> None:
     for namespace in await store.list("namespaces/"):
         folder = f"namespaces/{namespace}identity/oidc/key/"
         for name in await store.list(folder):
-            from .oidc.keys import without_leaked_pairs
-            from .oidc.records import Key
+            # A damaged key verifies nothing, and the repair that brings it back replaces its pairs.
+            if raw := await get_intact(store, folder + name):
+                await store.change({folder + name: await with_new_pairs(raw)})
 
-            if raw := await get_intact(store, folder + name):  # A damaged key verifies nothing.
-                await store.change({folder + name: (await without_leaked_pairs(Key.load(raw))).dump()})
+
+async def with_new_pairs(raw: bytes) -> bytes:
+    """Return a stored named key with the same settings, but none of the same key pairs."""
+    from .oidc.keys import without_leaked_pairs
+    from .oidc.records import Key
+
+    return (await without_leaked_pairs(Key.load(raw))).dump()

@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from ...framework import Context, Engine, Intent, Lease, Request, Response, View
 from ...framework.engine import CertificateAuthority
-from ...framework.errors import InvalidRequest, NotFound
+from ...framework.errors import DamagedEntry, InvalidRequest, NotFound
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
 from ...framework.records import record_class
@@ -24,7 +24,7 @@ from ...storage.prefix import PrefixView
 from ...storage.store import Transaction
 from ...storage.transaction import on_commit
 from ..access.leases.abandoned import abandon_credential
-from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS
+from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, LOCKDOWN_TIME_KEY
 from ..access.policy.templating import render
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
@@ -99,6 +99,15 @@ class MountSystem:
             return await self._tenant.passwords.generate(self._tenant.store, policy)
         except NotFound:  # clients would only say that there is nothing at the path of the credentials
             raise InvalidRequest(f"password policy {policy!r} does not exist") from None
+
+    async def follows_password_policy(self, policy: str, password: str) -> bool:
+        return await self._tenant.passwords.allows(self._tenant.store, policy, password)
+
+    async def last_lockdown(self) -> str:
+        try:
+            return (await self._tenant.store.get(LOCKDOWN_TIME_KEY) or b"").decode()
+        except DamagedEntry:  # there has been one, and rotations must go on
+            return "unknown"
 
     async def database_plugin(self, name: str, version: str, *, new: bool = False) -> Any:
         """Resolve a database plugin in the catalog for this namespace, or return None if the built-in one is used.

@@ -45,11 +45,15 @@ _MOUNT_TASKS = {
         "you did not add. Replace the credentials of schedules, webhooks and external keys."
     ),
     "pki": (
-        "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged. If one "
+        "Replace the CAs, and remove the old ones from all trust stores, because certificates can be forged. Delete "
+        "the keys of pending CSRs, and the unused ACME EAB tokens. If a CA "
         'issues the certificate of this server, start with it: see "Replace a leaked CA" in docs/theft.md.'
     ),
     "ssh": "Replace the CA, and remove the old one from all hosts and clients.",
-    "transit": "Rotate each key, rewrap its data, and raise min_decryption_version. Old signatures can be forged.",
+    "transit": (
+        "Rotate each key, rewrap its data, and raise min_decryption_version. Old signatures can be forged. Import "
+        "keys only into a new mount, because the wrapping key is known."
+    ),
     "database": (
         "Run rotate-root for each connection and rotate-role for each static role. Check `caveau status` for failed "
         "revocations, and look for unknown users and open sessions in the database."

@@ -11,6 +11,7 @@ import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.tests.server.harness import Server
+from caveau.tests.server.leaking import lock_down, rotate_across
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.silent_peers import silent_peer
@@ -494,6 +495,26 @@ async def test_an_interrupted_rotation(server, ldap, monkeypatch):
     try:
         await server.wait_for_intents()
         await login(server)
+    finally:
+        await asyncio.to_thread(ldap.restore_reader)
+
+
+@pytest.mark.parametrize(("has_arrived", "is_repeated"), [(False, False), (False, True), (True, False)])
+async def test_a_password_from_before_a_lockdown_does_not_stay(server, ldap, has_arrived, is_repeated):
+    from caveau.auth.ldap.directory import Directory
+
+    try:
+        leaked = await rotate_across(
+            lock_down,
+            server,
+            MOUNT + "config/rotate-root",
+            (Directory, "replace_password"),
+            has_arrived=has_arrived,
+            is_repeated=is_repeated,
+        )
+        await login(server)
+        await configure(server, **SEARCHING | {"bindpass": leaked})
+        await assert_rejected(server, "ann", "correct-horse", MISCONFIGURED)
     finally:
         await asyncio.to_thread(ldap.restore_reader)
 

@@ -46,6 +46,14 @@ class PasswordPolicy:
         secrets.SystemRandom().shuffle(characters)
         return "".join(characters)
 
+    def allows(self, password: str) -> bool:
+        """Return whether ``generate`` could have returned this password."""
+        return (
+            len(password) == self.length
+            and all(any(c in rule.characters for rule in self.rules) for c in password)
+            and all(sum(c in rule.characters for c in password) >= rule.minimum for rule in self.rules)
+        )
+
 
 def parse_password_policy(text: str) -> PasswordPolicy:
     """Parse a policy in HCL or JSON. Raises InvalidRequest."""
@@ -127,3 +135,8 @@ class PasswordPolicies:
     async def generate(self, view: ReadView, name: str) -> str:
         """Generate a password with a policy. Raises NotFound."""
         return parse_password_policy(await self.text(view, name)).generate()
+
+    async def allows(self, view: ReadView, name: str, password: str) -> bool:
+        """Return whether a password follows a policy, or True if there is no such policy."""
+        raw = await view.get(self._prefix + name)
+        return raw is None or parse_password_policy(orjson.loads(raw)).allows(password)

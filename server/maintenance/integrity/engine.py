@@ -6,6 +6,8 @@ An exact copy is used if there is one. Otherwise:
 2. A secret or a certificate comes from the snapshot. So does any other entry, but only with the owner's consent.
 3. Any other entry stays damaged, so that the requests that depend on it fail, until the owner discards it.
 
+An OIDC key from before the last lockdown gets new key pairs, even if its copy is exact.
+
 Index entries are then derived from their records (see ``links/``).
 
 See docs/repair.md for what this guarantees.
@@ -23,6 +25,8 @@ from ....framework.repair import RepairResult, Risk
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact, is_stored
 from ....storage.damaged_keys import original_key
+from ...access.leases.lease import LOCKDOWN_TIME_KEY
+from ...identity.oidc_schedule import NAMED_KEY, with_new_pairs
 from ...mounts.layout import ENTITY_INDEX_KEY, NAMESPACES
 from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY, can_return, detach_mount, detach_namespace
 from ..snapshots.records import is_ledger_key
@@ -31,7 +35,7 @@ from .links.scan import CREDENTIAL_LINK, IDENTITY_LINK, Links
 from .lost_tokens import revoke_lost_token
 from .risks import Risks
 
-_NONCE, TAG = slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
+_TERM, _NONCE, TAG = slice(4), slice(5, 17), slice(-16, None)  # of an entry, see ``storage/barrier.py``
 MAX_KEY_SEARCHES = 100
 """Limits the search for flipped bits in keys. So many damaged entries have another cause."""
 
@@ -176,17 +180,28 @@ class RepairEngine:
         older = self._target.older_copy(key)
         copies = self._target.exact_copy(key), older if is_same_write(stored, older) else b""
         if exact := next(filter(partial(self._view.is_intact, key), copies), None):
-            self._target.restore(storage, key, exact)
-            return RepairResult.REPAIRED
+            return RepairResult.REBUILT if await self._restore(storage, key, exact) else RepairResult.REPAIRED
         # The entry may be intact under a key with a flipped bit. Without its real key, a policy would seem absent.
         self._remaining_key_searches -= 1
         search = partial(original_key, self._view.decrypt, key.encode(), stored)
         if self._remaining_key_searches < 0 or not (original := await asyncio.to_thread(search)):
             return None
-        if await self._view.stored.get(original) is None:  # otherwise the server has written a newer one
-            self._target.restore(storage, original, stored)
+        is_absent = await self._view.stored.get(original) is None  # otherwise the server has written a newer one
+        is_rebuilt = is_absent and await self._restore(storage, original, stored)
         storage.delete(key)
-        return RepairResult.REPAIRED
+        return RepairResult.REBUILT if is_rebuilt else RepairResult.REPAIRED
+
+    async def _restore(self, storage: View, key: str, copy: bytes) -> bool:
+        """Restore an intact copy. Returns whether it had leaked key pairs, which were replaced."""
+        self._target.restore(storage, key, copy)
+        if not NAMED_KEY.fullmatch(key):
+            return False
+        # A lockdown adds an encryption key before it records its time, so the terms tell the order without a clock.
+        lockdown = await self._view.stored.get(LOCKDOWN_TIME_KEY)
+        if lockdown is None or (self._view.is_intact(LOCKDOWN_TIME_KEY, lockdown) and copy[_TERM] >= lockdown[_TERM]):
+            return False
+        storage.put(key, await with_new_pairs(self._view.decrypt(key, copy)))
+        return True
 
     async def _replace(self, key: str, stored: bytes, storage: View) -> RepairResult:
         if await revoke_lost_token(storage, self._view, key, self._now):
@@ -201,12 +216,9 @@ class RepairEngine:
         older, is_mount = decrypt_intact(self._view.decrypt, key, copy), MOUNT_ENTRY_KEY.fullmatch(key)
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
         if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):
-            self._target.restore(storage, key, copy)
-            result = (
-                RepairResult.REBUILT
-                if await self._risks.reconcile(storage, key, older, self._now)
-                else RepairResult.OLDER
-            )
+            has_new_pairs = await self._restore(storage, key, copy)
+            is_rebuilt = has_new_pairs or await self._risks.reconcile(storage, key, older, self._now)
+            result = RepairResult.REBUILT if is_rebuilt else RepairResult.OLDER
         elif is_usable and key not in self._discard:
             self.withheld.add(key)
             return RepairResult.LOST

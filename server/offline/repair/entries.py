@@ -168,7 +168,8 @@ class EntryRecovery:
             salvage.lost_writes.append("the entries do not match their digest")
             # Unless a damaged or rewritten entry explains the difference, any entry may have vanished.
             results = self._outcome.results
-            if not (lost or (results and results.keys() <= {ROOT, HANDOVER, SHAMIR_KEY, RECOVERY_KEY})):
+            has_only_keys = results and results.keys() <= {ROOT, HANDOVER, SHAMIR_KEY, RECOVERY_KEY}
+            if not (lost or has_only_keys or RepairResult.REBUILT in results.values()):
                 salvage.gaps = [KeyRange()]
         if KeyRange() not in salvage.gaps:
             salvage.gaps = sorted({*salvage.gaps, *map(salvage.range_around, unconfirmed)})

@@ -9,6 +9,7 @@ import pytest
 from caveau.engines.aws.config import DEFAULT_USERNAME_TEMPLATE
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
+from caveau.tests.server.leaking import lock_down
 from caveau.tests.support.problems import appears, clears
 
 pytestmark = pytest.mark.heavy
@@ -190,3 +191,18 @@ async def test_a_key_that_is_written_during_a_rotation_is_kept(engine, caplog):
     await engine.server.reap()
     assert len(iam.users["hasty"].access_keys) == 2
     assert "may still be valid" in caplog.text
+
+
+async def test_a_rotation_after_a_lockdown_replaces_the_pending_secret_too(engine):
+    user = await asyncio.to_thread(engine.amazon.user, "leaky", {"Effect": "Allow", "Action": "*", "Resource": "*"})
+    await engine.configure(access_key=user.access_key, secret_key=user.secret_key)
+    await engine("update", "config/rotate-root")
+    await lock_down(engine.server)
+    with pytest.raises(InvalidRequest, match="previous rotation is pending"):
+        await engine("update", "config/rotate-root")
+    engine.server.clock.advance(61)
+    await engine.server.reap()
+    new = (await engine("update", "config/rotate-root"))["access_key"]
+    engine.server.clock.advance(61)
+    await engine.server.reap()
+    assert [key.access_key_id for key in engine.amazon.iam.users["leaky"].access_keys] == [new]

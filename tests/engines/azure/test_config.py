@@ -8,6 +8,7 @@ from caveau.framework.clock import parse_rfc3339
 from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.auth.microsoft_graph import error
+from caveau.tests.server.leaking import lock_down
 from caveau.tests.support.problems import appears, clears
 
 
@@ -160,3 +161,16 @@ async def test_deleting_the_configuration_during_a_rotation_is_logged(mount, cap
 async def test_a_secret_that_expires_before_its_rotation_causes_a_warning(mount, settings, warns):
     response = await mount.server.call("update", "azure/config", settings)
     assert any("root_password_ttl" in warning for warning in response.warnings or ()) == warns
+
+
+async def test_a_rotation_after_a_lockdown_replaces_the_pending_secret_too(mount):
+    await mount("update", "rotate-root")
+    leaked = {*mount.microsoft.secrets}
+    await lock_down(mount.server)
+    with pytest.raises(InvalidRequest, match="previous rotation is pending"):
+        await mount("update", "rotate-root")
+    await finish_rotation(mount)
+    await mount("update", "rotate-root")
+    await finish_rotation(mount)
+    assert not leaked & {*mount.microsoft.secrets}
+    await mount.role()

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_graph import error
+from caveau.tests.server.leaking import lock_down
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 from caveau.tests.support.problems import appears, clears
@@ -191,3 +192,19 @@ async def test_a_shorter_period_warns_without_seamless_rotation(mount, shop):
     assert not (await mount.server.call("update", path, {"rotation_period": "48h"})).warnings  # so the status stays 204
     response = await mount.server.call("update", path, {"rotation_period": "24h"}, headers=advice)
     assert "rotate-role/shop" in response.warnings[0]
+
+
+@pytest.mark.parametrize("is_requested", [False, True])
+async def test_the_next_secret_from_before_a_lockdown_does_not_become_current(mount, shop, is_requested):
+    await mount("update", "static-roles/shop", application_object_id=shop["id"], ttl=MONTH, rotation_grace_period="1h")
+    leaked = {secret["keyId"] for secret in shop["passwordCredentials"]}
+    await lock_down(mount.server)
+    if is_requested:
+        await mount("update", "rotate-role/shop")
+    for seconds in (MONTH - 1800, 1801):
+        mount.server.clock.advance(seconds)
+        await mount.server.reap()
+        creds = await mount("read", "static-creds/shop")
+        assert mount.works(creds)
+        assert creds["secret_id"] not in leaked
+    assert not leaked & {secret["keyId"] for secret in shop["passwordCredentials"]}

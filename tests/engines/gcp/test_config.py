@@ -12,6 +12,7 @@ from caveau.framework.messages import Intent, Request
 from caveau.storage.prefix import PrefixView
 from caveau.tests.auth.google import SERVER, WEB
 from caveau.tests.auth.google_iam import google_error
+from caveau.tests.server.leaking import lock_down
 from caveau.tests.support.problems import appears, clears
 
 from .conftest import SERVICES
@@ -160,3 +161,16 @@ async def test_the_cleanup_of_a_failed_rotation_keeps_a_key_that_is_not_stored_y
     new = (await server.call("update", "gcp/config/rotate-root")).data["private_key_id"]
     await asyncio.gather(*cleanups, return_exceptions=True)
     assert new in cloud.keys[SERVER]
+
+
+async def test_a_rotation_after_a_lockdown_replaces_the_pending_secret_too(server, cloud):
+    await server.call("update", "gcp/config/rotate-root")
+    await lock_down(server)
+    with pytest.raises(InvalidRequest, match="previous rotation is pending"):
+        await server.call("update", "gcp/config/rotate-root")
+    server.clock.advance(61)
+    await server.reap()
+    new = (await server.call("update", "gcp/config/rotate-root")).data["private_key_id"]
+    server.clock.advance(61)
+    await server.reap()
+    assert [*cloud.keys[SERVER]] == [new]

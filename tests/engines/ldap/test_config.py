@@ -10,6 +10,7 @@ from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
+from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
 
@@ -126,3 +127,18 @@ async def test_the_older_name_of_the_engine(accounts):
     await accounts.server.call("update", "openldap/config", {"binddn": "cn=x", "bindpass": "x"})
     with pytest.raises(InvalidRequest, match="plugin not found"):
         await accounts.server.call("update", "sys/mounts/ad", {"type": "ad"})
+
+
+@pending_cases
+@finishing_cases
+async def test_a_password_from_before_a_lockdown_does_not_stay(accounts, has_arrived, is_repeated):
+    leaked = await rotate_across(
+        lock_down,
+        accounts.server,
+        "ldap/rotate-root",
+        (Directory, "set_bind_password"),
+        has_arrived=has_arrived,
+        is_repeated=is_repeated,
+    )
+    assert not await accounts.login((await accounts("read", "config"))["binddn"], leaked)
+    await accounts("update", "rotate-root")

@@ -8,6 +8,7 @@ import pytest
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import DirectoryError
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
+from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 
 LIBRARY_POLICY = 'path "ldap/library/*" { capabilities = ["read", "update"] }'
 
@@ -149,3 +150,15 @@ async def test_a_directory_that_refuses_new_passwords(library, monkeypatch):
     library.server.clock.advance(61)
     await library.server.reap()
     assert all(state["available"] for state in (await library("read", "library/new/status")).values())
+
+
+@pending_cases
+@finishing_cases
+async def test_a_password_from_before_a_lockdown_does_not_stay(library, has_arrived, is_repeated):
+    name = (await library("update", "library/team/ops/check-out"))["service_account_name"]
+    path = "ldap/library/manage/team/ops/check-in"
+    leaked = await rotate_across(
+        lock_down, library.server, path, (Directory, "set_password"), has_arrived=has_arrived, is_repeated=is_repeated
+    )
+    assert not await library.login(name, leaked)
+    assert await library.login(name, (await library("update", "library/team/ops/check-out"))["password"])

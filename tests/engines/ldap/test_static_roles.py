@@ -11,6 +11,7 @@ from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import active_directory
+from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from ldap3.extend import StandardExtendedOperations
 
@@ -257,3 +258,20 @@ async def test_self_managed_accounts(accounts):
         await call("update", "own/rotate-role/app")
     with pytest.raises(InvalidRequest, match="self-managed"):
         await call("update", "own/library/x", {"service_account_names": "app"})
+
+
+@pending_cases
+@finishing_cases
+async def test_a_password_from_before_a_lockdown_does_not_stay(accounts, has_arrived, is_repeated):
+    await accounts.add("app")
+    await accounts("update", "static-role/app", username="app", rotation_period="24h")
+    leaked = await rotate_across(
+        lock_down,
+        accounts.server,
+        "ldap/rotate-role/app",
+        (Directory, "set_password"),
+        has_arrived=has_arrived,
+        is_repeated=is_repeated,
+    )
+    assert not await accounts.login("app", leaked)
+    assert await accounts.works("app")

@@ -7,6 +7,7 @@ import asyncio
 import pytest
 from caveau.engines.rabbitmq.management import ManagementClient
 from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 
 
 async def test_only_the_server_knows_the_new_password(broker):
@@ -74,4 +75,15 @@ async def test_a_password_that_was_set_in_the_meantime_stays(broker, monkeypatch
     await broker.server.reap()
     await broker.settled()
     assert await broker.login(broker.settings | {"password": "second"})
+    assert await broker.login(await broker("read", "creds/web"))
+
+
+@pending_cases
+@finishing_cases
+async def test_a_password_from_before_a_lockdown_does_not_stay(broker, has_arrived, is_repeated):
+    setter = ManagementClient, "change_password"
+    leaked = await rotate_across(
+        lock_down, broker.server, "rabbitmq/rotate-root", setter, has_arrived=has_arrived, is_repeated=is_repeated
+    )
+    assert not await broker.login(broker.settings | {"password": leaked})
     assert await broker.login(await broker("read", "creds/web"))

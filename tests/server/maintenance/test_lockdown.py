@@ -15,6 +15,8 @@ from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.oidc.test_revoke_all import revoke_all
+from caveau.tests.server.maintenance.integrity import test_damaged_entries as repairs
+from caveau.tests.server.maintenance.integrity.test_links import consent
 from caveau.tests.server.seal.old_keys import readable_entries
 from caveau.tests.server.seal.test_migration import static_seal
 from caveau.tests.server.seal.test_old_keys import LoggingStore
@@ -305,3 +307,31 @@ async def test_the_tasks_name_the_mounts_that_can_be_restored():
         assert any(task["paths"] == ["auth/old/"] for task in tasks) == is_restorable
         server.clock.advance(3601)
     await server.seal()
+
+
+@pytest.mark.parametrize("case", ["exact copy", "older copy", "flipped name", "copy from after it", "no lockdown"])
+async def test_a_repair_brings_back_no_oidc_key_pair_from_before_a_lockdown(server, case):
+    async def key_ids():
+        response = await server.call("read", "identity/oidc/.well-known/keys")
+        return {key["kid"] for key in (json.loads(response.body) if response.body else response.data)["keys"]}
+
+    await server.call("update", "identity/oidc/key/app", {"algorithm": "ES256"})
+    await server.call("update", "identity/oidc/role/app", {"key": "app"})
+    if case == "copy from after it":
+        await lock_down(server)
+    copied, older, key = await key_ids(), server.store.copy(), "namespaces/root/identity/oidc/key/app"
+    if case == "older copy":
+        await lock_down(server)
+    if case == "flipped name":
+        await server.store.commit({key: None, key[:-1] + "q": older[key]})
+        server.tenant.store.invalidate([key])
+    else:
+        await damage(server, key)
+    if case in ("exact copy", "flipped name"):
+        await lock_down(server)
+    await repairs.verify(server)
+    has_leaked = case not in ("copy from after it", "no lockdown")
+    assert ("rebuilt" in (await repairs.repair(server, **consent(older, key))).values()) == has_leaked
+    assert len(await key_ids()) == 2
+    assert copied & await key_ids() == (set() if has_leaked else copied)
+    assert (await server.call("read", "identity/oidc/key/app")).data["algorithm"] == "ES256"
