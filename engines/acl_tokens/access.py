@@ -198,5 +198,10 @@ class AccessRoutes(StoredConfig[A]):
         async with self._temporary_client(access) as server:
             exists = await server.is_token_valid()
         current: A | None = await self.config(req.storage)
-        if exists and (current is None or current.url == access.url):
-            req.storage.put(KEY, access.dump())
+        if not exists or (current is not None and current.url != access.url):
+            return
+        if current is not None and current.token:
+            async with self._temporary_client(current) as server:
+                if await server.is_token_valid():  # It may have replaced the bootstrap token because that has leaked.
+                    return
+        req.storage.put(KEY, access.dump())

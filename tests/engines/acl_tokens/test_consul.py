@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import base64
+from uuid import uuid4
 
+import orjson
 import pytest
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.engines.acl_tokens.conftest import start_harness
-from caveau.tests.support.acl_servers import ApiError
+from caveau.tests.support.acl_servers import MANAGEMENT, ApiError
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.problems import abandoned_leases
 
@@ -124,6 +126,21 @@ async def test_bootstrap_token_is_kept_if_the_response_is_lost(consul):
     consul.peer.interrupt = lambda: None
     await consul("update", "roles/web", consul_policies="reader")
     assert await consul("read", "creds/web")
+
+
+async def test_a_recovered_bootstrap_token_does_not_replace_a_token_that_works(consul):
+    """The owner may have written another token because the bootstrap token has leaked."""
+    await asyncio.to_thread(consul.peer.bootstrap)
+    leaked, engine = consul.peer.token, consul.server.tenant.router["consul/"].engine
+    await consul("update", "config/access", address=consul.peer.address, token=leaked)
+    details = orjson.loads((await engine.system.transact(engine.config)).dump())
+    body = {"AccessorID": str(uuid4()), "Policies": [MANAGEMENT]}
+    new = (await asyncio.to_thread(consul.peer.request, "PUT", "acl/token", body))["SecretID"]
+    await consul("update", "config/access", address=consul.peer.address, token=new)
+    async with engine.system.intend("bootstrap", details):
+        pass
+    await consul.settled()
+    assert (await engine.system.transact(engine.config)).token == new
 
 
 async def test_terraform_requests(configured):
