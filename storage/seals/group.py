@@ -103,7 +103,17 @@ class SealGroup:
                 failures[name] = error
         if not failures:
             return await self._unwrap_renamed(parts)
+        for name in failures:
+            if (plaintext := await self._unwrap_former_part(name, parts)) is not None:
+                return plaintext
         raise _combine_errors(failures)
+
+    async def _unwrap_former_part(self, name: str, parts: Mapping[str, bytes]) -> bytes | None:
+        """Try a seal on the parts whose names no seal has. It may have taken the name of a seal that was removed."""
+        for former_name in parts.keys() - self._seals.keys():
+            with suppress(StoreError):
+                return await self._unwrap_with(name, parts[former_name])
+        return None
 
     async def _unwrap_renamed(self, parts: Mapping[str, bytes]) -> bytes:
         """Try each seal on each part, because none has its name. The last seal of a server no longer needs a name."""
@@ -140,6 +150,9 @@ class SealGroup:
             parts = _split_by_seal(wrapped)
         checks = {name: self._check_part(name, parts.get(name)) for name in self._seals}
         current, failures = await _gather_by_name(checks)
+        for name in [*failures]:
+            if await self._unwrap_former_part(name, parts) is not None:
+                del failures[name]
         complete = all(current.values()) and parts.keys() <= self._seals.keys()
         if any(isinstance(failures.get(name), WrongSealKey) for name in parts):
             # The rewrap waits for the owner. Until then, a rotated seal can only unseal with its previous key.

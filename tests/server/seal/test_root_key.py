@@ -386,6 +386,21 @@ async def test_a_snapshot_from_before_a_seal_was_renamed_needs_only_its_key(key,
     assert await root_key.current_seal_unwraps(*snapshot) == await root_key.any_seal_unwraps(*snapshot) == is_accepted
 
 
+@pytest.mark.parametrize("others", ["", "c"])
+async def test_a_seal_may_take_the_name_of_a_removed_one(others):
+    unchanged = {name: Kms(name) for name in others}
+    before, secret = await unsealed_node(SealGroup({"a": Kms("a"), "b": Kms("b")} | unchanged))
+    with pytest.raises(WrongSealKey):
+        await Node(before.store, SealGroup({"a": Kms("x")})).core.root_key.read()
+    node = Node(before.store, SealGroup({"a": Kms("b")} | unchanged))
+    assert await node.core.auto_unseal()
+    for _ in range(2):
+        await node.core.maintain()
+        assert not node.core.problems.current()
+    assert await node.core.root_key.is_fully_wrapped()
+    await Node(node.store, SealGroup({"a": Kms("b")})).core.authorize(secret, "denied")
+
+
 async def test_the_last_seal_may_lose_its_name():
     before, secret = await unsealed_node(SealGroup({"old": Kms("a"), "new": Kms("b")}))
     with pytest.raises(WrongSealKey, match="wrapped by 'old' and 'new', but the configuration has 'static'"):
