@@ -80,16 +80,38 @@ def take_back(directory: Path) -> None:
     if not exists(returning):
         if exists(directory / _LEAVING):
             _move_aside(directory)
-        numbers, placeholder = _numbers(directory), state_file.generation_path(directory, 1)
-        has_snapshot = any(path != placeholder for path in list_directory(directory, _DATA_PATTERNS[0]))
-        if not numbers or has_snapshot or not exists(directory / INCOMPLETE_MARKER):
+        if (first := _first_set_aside(directory)) is None:
             return
         _move_aside(directory)
-        (directory / f"{_PREFIX}{min(numbers)}").rename(returning)
+        first.rename(returning)
         sync_path(directory)
     _move_data(returning, directory)
     delete_set_aside(directory)
     returning.rmdir()
+
+
+def preview_take_back(directory: Path, preview: Path) -> bool:
+    """Create ``preview`` with links to the files that the node would have after ``take_back``, which changes nothing.
+
+    Returns False if there is nothing to take back. Raises OSError.
+    """
+    if (first := _first_set_aside(directory)) is None:
+        return False
+    placeholder = {path for pattern in _DATA_PATTERNS for path in list_directory(directory, pattern)}
+    others = [path for path in directory.iterdir() if path not in placeholder and path not in preview.parents]
+    preview.mkdir(mode=0o700)
+    for path in (*others, *first.iterdir()):
+        (preview / path.name).symlink_to(path.absolute())
+    return True
+
+
+def _first_set_aside(directory: Path) -> Path | None:
+    """Return the subdirectory with the files that were set aside first, unless the node has recovered since."""
+    numbers, placeholder = _numbers(directory), state_file.generation_path(directory, 1)
+    has_snapshot = any(path != placeholder for path in list_directory(directory, _DATA_PATTERNS[0]))
+    if not numbers or has_snapshot or not exists(directory / INCOMPLETE_MARKER):
+        return None
+    return directory / f"{_PREFIX}{min(numbers)}"
 
 
 def delete_set_aside(directory: Path) -> None:

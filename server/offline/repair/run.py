@@ -39,7 +39,7 @@ from .keys import Credentials, KeyRecovery
 from .membership import ConfiguredNode
 from .outcome import Outcome, RepairResult, format_sections
 
-_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME = "readable", "rebuilt"
+_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME, _PREVIEW_DIRECTORY_NAME = "readable", "rebuilt", "taken-back"
 _CLUSTER_FILE_PATTERNS = (LOG_END_FILE_NAME, REMOVED_MARKER, INCOMPLETE_MARKER, *IDENTITY_FILE_NAMES)
 """Files that belong to the old log or to the old membership."""
 
@@ -81,28 +81,35 @@ def repair(request: Request) -> Outcome:
     location = request.location
     with file_errors(location.directory), location.locked():
         finish_replacement(location)
-        if request.without_peers and location.is_raft and not request.dry_run:
+        takes_back = request.without_peers and location.is_raft
+        if takes_back and not request.dry_run:
             quarantine.take_back(location.directory)
         with work_directory(location) as work:
-            unreadable = find_unreadable(location)
-            readable = copy_readable(location, work / _COPY_DIRECTORY_NAME) if unreadable else location
+            source, preview = location, work / _PREVIEW_DIRECTORY_NAME
+            if takes_back and request.dry_run and quarantine.preview_take_back(location.directory, preview):
+                source = Location(preview, is_raft=True)
+            unreadable = find_unreadable(source)
+            readable = copy_readable(source, work / _COPY_DIRECTORY_NAME) if unreadable else source
             reject_later_version(readable.database)
             outcome = Outcome([f"{file}: {UNREADABLE}" for file in unreadable])
-            rebuilt = _rebuild(request, readable, work / _REBUILT_DIRECTORY_NAME, outcome) if location.is_raft else None
+            rebuilt = None
+            if location.is_raft:
+                base = Base.load(source.directory)
+                rebuilt = _rebuild(request, readable, base, work / _REBUILT_DIRECTORY_NAME, outcome)
             with closing(Salvage(readable, work, rebuilt)) as salvage:
                 if not unreadable:
-                    outcome.problems = [str(finding) for finding in check_location(location)] or salvage.corrections
+                    outcome.problems = [str(finding) for finding in check_location(source)] or salvage.corrections
                 for name in (_COPY_DIRECTORY_NAME, _REBUILT_DIRECTORY_NAME):
                     shutil.rmtree(work / name, ignore_errors=True)
                 return _repair(request, salvage, work, outcome)
 
 
-def _rebuild(request: Request, location: Location, directory: Path, outcome: Outcome) -> Path | None:
+def _rebuild(request: Request, location: Location, base: Base | None, directory: Path, outcome: Outcome) -> Path | None:
     """Return the state at the end of the log, unless there is no exact copy, or the state file may be newer."""
     log, position = read_log(location, with_retained=True), read_position(location.database)
     directory.mkdir(mode=0o700)
     try:
-        base = _choose_base(request, location, log, directory, outcome)
+        base = _choose_base(request, location, base, log, directory, outcome)
         members = latest_configuration(position, log) or Configuration()
         rebuilt = rebuild(location, base, log.last_written_index, members, directory, lambda progress: None)
     except NoExactCopy:
@@ -115,9 +122,11 @@ def _rebuild(request: Request, location: Location, directory: Path, outcome: Out
     return rebuilt
 
 
-def _choose_base(request: Request, location: Location, log: SalvagedLog, work: Path, outcome: Outcome) -> Base | None:
-    """Return the snapshot that the node has recorded for healing, or else another one that the log continues."""
-    base, skip = Base.load(request.location.directory), outcome.skipped_snapshots.append
+def _choose_base(
+    request: Request, location: Location, base: Base | None, log: SalvagedLog, work: Path, outcome: Outcome
+) -> Base | None:
+    """Return ``base``, which the node has recorded for healing, or else another one that the log continues."""
+    skip = outcome.skipped_snapshots.append
     if base and not is_intact(base):
         skip(f"{base.file}: it is missing, or has changed since it was taken")
     with suppress(NoExactCopy):

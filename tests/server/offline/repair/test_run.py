@@ -16,9 +16,12 @@ from caveau.server.offline.repair.outcome import RepairResult, format_sections
 from caveau.server.offline.repair.run import Declined, HasPeers
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import copy_database
-from caveau.storage.raft.interface import Server
+from caveau.storage.raft import quarantine
+from caveau.storage.raft.interface import Configuration, Server
 from caveau.storage.raft.log import commands
+from caveau.storage.raft.log.disk import Directory
 from caveau.storage.raft.log.wal import Entry
+from caveau.storage.raft.state_machine.unseal_copy import UnsealCopy
 from caveau.storage.repair.alarm import Alarm
 from caveau.storage.repair.location import Location
 from caveau.storage.repair.raft_files import read_position, write_log
@@ -302,6 +305,19 @@ def test_a_member_of_a_cluster_is_repaired_only_if_its_peers_are_lost(history, t
         history.repair(location)
     assert history.repair(location, without_peers=True).has_loss
     assert read_position(location.database).configuration.servers == ALONE
+
+
+def test_a_dry_run_without_peers_reads_the_files_that_were_set_aside(history, tmp_path):
+    servers = (*ALONE, Server("two", "127.0.0.1:8203"))
+    location = Location.find(write_raft(tmp_path, history.batches, servers=servers))
+    with closing(Directory(location.directory)) as disk:
+        set_aside = quarantine.set_aside(location.directory, disk, UnsealCopy("one", {}, Configuration(servers)))
+    before = {file: file.read_bytes() for file in set_aside.iterdir()}
+    preview = history.repair(location, without_peers=True, dry_run=True)
+    assert {file: file.read_bytes() for file in before} == before
+    outcome = history.repair(location, without_peers=True)
+    assert (preview.entries, preview.lost_writes) == (outcome.entries, outcome.lost_writes)
+    assert preview.entries == len(history.entries)
 
 
 def test_the_peers_that_a_repair_gives_up_stay_ignored_after_another_one(history, tmp_path):
