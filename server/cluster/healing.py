@@ -59,6 +59,7 @@ class Healer:
         self._closed = False
         self._health.subscribe(self._on_finding)
         self._health.can_fail_over = self._can_fail_over
+        self._health.can_heal = self._can_heal
         engine.on_damage_change = self.start
         engine.on_damaged_snapshot = lambda error: self._tasks.spawn(self._report(error))
         engine.check_snapshots_with(self._check_entry)
@@ -83,6 +84,11 @@ class Healer:
         if finding.kind in ("entry", "file") and finding.subject != self._marker:
             self._update_engine()
             self.start()
+
+    def _can_heal(self, finding: Finding) -> bool:
+        if self._closed or finding.subject == self._marker or finding.is_about_log:
+            return False
+        return self.local.can_heal() or len(self._engine.status.configuration.voters) > 1
 
     def _update_engine(self) -> None:
         """Tell Raft whether the storage health has findings about the state machine.

@@ -82,11 +82,14 @@ class LocalHealer:
         return is_healed
 
     def _on_finding(self, finding: Finding, is_present: bool) -> None:
-        engine = self._engine
         is_about_state = finding.kind in ("entry", "file") and not finding.is_about_log
-        is_allowed = asyncio.get_running_loop().time() > self._started[0] + _WINDOW_SECONDS
-        if is_present and is_about_state and is_allowed and engine.is_sole_voter and engine.may_have_exact_copy:
+        if is_present and is_about_state and self.can_heal():
             self._start(may_discard_log=False)
+
+    def can_heal(self) -> bool:
+        """Return whether new damage to the state starts an attempt."""
+        is_allowed = asyncio.get_running_loop().time() > self._started[0] + _WINDOW_SECONDS
+        return is_allowed and self._engine.is_sole_voter and self._engine.may_have_exact_copy
 
     def _start(self, *, may_discard_log: bool) -> asyncio.Task[bool]:
         if self.attempt is None:

@@ -110,6 +110,8 @@ def test_a_read_heals_the_node_while_writes_continue(owner):
         owner.assert_data()
     assert {*statuses} == {204}
     assert owner.problems().keys() == HEALED
+    assert "tries to heal itself" in owner.node.log
+    assert "verify -repair" not in owner.node.log
     owner.node.stop()
     assert owner.start()
     assert len(owner.call("GET", "kv/new?list=true")["keys"]) == 50

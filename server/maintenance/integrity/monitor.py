@@ -33,6 +33,7 @@ _log = logging.getLogger("caveau.server.integrity.monitor")
 INDEX_PROBLEM = "storage_index"
 _FIRST_SCRUB_DELAY_SECONDS = 60.0
 _MAX_UNSEAL_CHECK_BYTES = 16 << 20
+_HEALING = "this node tries to heal itself. Act only if `caveau status` keeps reporting the damage"
 _REPLACED = "the disk has damaged the server's data. The damaged data has been replaced, and set aside in"
 
 
@@ -212,14 +213,12 @@ class StorageMonitor:
         """Log a new or cleared finding, and publish an event for it."""
         namespaces = self._namespaces()
         name = finding.subject
-        note = " (this node tries to heal itself, so wait before you act)" if self.health.can_fail_over() else ""
         if finding.kind == "entry":
             name = self.entry_name(finding.subject)
-            if present:
-                _log.error("storage damage in %s%s: %s", name, note, finding.detail)
-        elif finding.kind == "file" and present:
-            _log.error("storage damage%s: %s", note, finding.detail)
-            if namespaces is not None:
+        if finding.kind in ("entry", "file") and present:
+            # The detail advises a repair. If the healing fails, the problem still has it.
+            _log.error("storage damage in %s: %s", name, _HEALING if self.health.can_heal(finding) else finding.detail)
+            if finding.kind == "file" and namespaces is not None:
                 namespaces.store.invalidate()  # the caches may say that a hidden policy does not exist
         if namespaces is not None:
             details = {"kind": finding.kind, "name": name, "detail": finding.detail}
