@@ -31,7 +31,7 @@ from ...mounts.layout import ENTITY_INDEX_KEY, NAMESPACES
 from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY, can_return, detach_mount, detach_namespace
 from ..snapshots.records import is_ledger_key
 from .links.entries import Correction
-from .links.scan import CREDENTIAL_LINK, IDENTITY_LINK, Links
+from .links.scan import CREDENTIAL_LINK, FORMER_LOGIN_LINK, IDENTITY_LINK, Links
 from .lost_tokens import revoke_lost_token
 from .risks import Risks
 
@@ -134,10 +134,11 @@ class RepairEngine:
         except DamagedFile:
             return False
         for correction in corrections:
-            if not correction.is_disputed and await self._target.run(correction.key, partial(self._derive, correction)):
+            derive = partial(self._derive, correction)
+            if not correction.is_disputed and (result := await self._target.run(correction.key, derive)):
                 self.withheld.discard(correction.key)
                 if self.results.get(correction.key, RepairResult.LOST) is RepairResult.LOST:
-                    self.results[correction.key] = RepairResult.REPAIRED
+                    self.results[correction.key] = result
         return True
 
     async def _derive(self, correction: Correction, storage: View) -> RepairResult | None:
@@ -152,7 +153,7 @@ class RepairEngine:
             storage.delete(correction.key)
         else:
             storage.put(correction.key, correction.value)
-        return RepairResult.REPAIRED
+        return RepairResult.REVOKED if correction.revokes else RepairResult.REPAIRED
 
     async def _drop_unclaimed(self, key: str, stored: bytes, storage: View) -> RepairResult:
         """Delete a damaged link that no record claims, unless it may belong to a record that is still damaged.
@@ -212,6 +213,9 @@ class RepairEngine:
         if key == ENTITY_INDEX_KEY:  # the server writes it again after a scan of the tokens
             storage.delete(key)
             return RepairResult.REBUILT
+        if FORMER_LOGIN_LINK.fullmatch(key):  # No record claims it, or it would have been derived.
+            storage.put(key, b"")
+            return RepairResult.REPAIRED
         risk, copy = await self._risks.of(self._view, key), self._target.older_copy(key)
         older, is_mount = decrypt_intact(self._view.decrypt, key, copy), MOUNT_ENTRY_KEY.fullmatch(key)
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))

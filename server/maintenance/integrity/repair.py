@@ -106,7 +106,9 @@ class _RunningServer:
                 await self._namespaces.tokens.trees.revoke(txn, token[2])
             return result
 
-        return await self._namespaces.store.run(attempt, MAX_ATTEMPTS)
+        result = await self._namespaces.store.run(attempt, MAX_ATTEMPTS)
+        self._namespaces.expiry_index.invalidate("/".join(key.split("/")[:2]) + "/")  # something may be due now
+        return result
 
     async def _keep_copy(self, txn: Transaction, key: str, ciphertext: bytes) -> None:
         """Save what is about to be replaced, like an offline repair. Without local files, the store keeps it."""

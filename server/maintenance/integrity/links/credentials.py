@@ -1,6 +1,11 @@
-"""The links to tokens, leases, refresh tokens and former logins. Readers ignore one whose record is gone."""
+"""The links to tokens, leases, refresh tokens and former logins. Readers ignore one whose record is gone.
+
+A token or a lease that lacks a link is revoked instead if what has issued it is gone.
+"""
 
 from __future__ import annotations
+
+from dataclasses import replace
 
 from ....access.expiry.expiry_index import entry_key
 from ....access.expiry.lease_index import escape, leases_prefix
@@ -12,11 +17,9 @@ from ....access.tokens.tokens import BACKDATING_DIVISOR, EXPIRY_KIND
 from ....identity.refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from ....mounts.layout import token_namespace_prefix
 from .entries import Correction, Entries
+from .issuers import should_be_revoked, token_key
 
-
-def token_key(name: str) -> str:
-    """Return the storage key of the token whose hash is ``name``."""
-    return f"{token_namespace_prefix(name)}sys/token/id/{name}"
+_LONG_AGO = 1.0  # an expiry time that is due whatever the clock says
 
 
 async def of_token(entries: Entries, prefix: str, key: str, raw: bytes) -> list[Correction]:
@@ -37,7 +40,12 @@ async def of_token(entries: Entries, prefix: str, key: str, raw: bytes) -> list[
     backdated = entry_key(prefix, token.expire_time / BACKDATING_DIVISOR, EXPIRY_KIND, name)
     if corrections and token.expire_time and await entries.is_stored(backdated):
         corrections, links[backdated] = [], b""
-    return corrections + await entries.require(key, links)
+    corrections += await entries.require(key, links)
+    if not corrections or not await should_be_revoked(entries, name):
+        return corrections
+    # The server revokes a token that is used up and due, with everything that depends on it.
+    used_up = [Correction(key, key, token._replace(num_uses=-1).dump(), revokes=True)] if token.num_uses >= 0 else []
+    return used_up + await entries.require(key, {entry_key(prefix, _LONG_AGO, EXPIRY_KIND, name): b""})
 
 
 async def of_lease(entries: Entries, prefix: str, key: str, raw: bytes) -> list[Correction]:
@@ -45,12 +53,23 @@ async def of_lease(entries: Entries, prefix: str, key: str, raw: bytes) -> list[
     if token_key_of_lease(id_, raw):
         return []
     lease = LeaseEntry.load(raw)
+    corrections = await entries.require(key, _lease_links(prefix, id_, lease))
+    if not corrections or lease.irrevocable or lease.due == _LONG_AGO:
+        return corrections
+    if not await should_be_revoked(entries, lease.token):
+        return corrections
+    lease = replace(lease, expire_time=lease.issue_time, due=_LONG_AGO, is_revoked=True)
+    revocation = Correction(key, key, lease.dump(), revokes=True)
+    return [revocation, *await entries.require(key, _lease_links(prefix, id_, lease))]
+
+
+def _lease_links(prefix: str, id_: str, lease: LeaseEntry) -> dict[str, bytes]:
     links = pointer_keys(prefix.split("/")[1], lease)
     if lease.due:
         links.append(entry_key(prefix, lease.due, LEASE_KIND, escape(id_)))
     if lease.irrevocable:
         links.append(f"{prefix}sys/lease/irrevocable/{escape(id_)}")
-    return await entries.require(key, dict.fromkeys(links, b""))
+    return dict.fromkeys(links, b"")
 
 
 async def of_refresh_grant(entries: Entries, prefix: str, key: str, raw: bytes) -> list[Correction]:

@@ -21,6 +21,8 @@ class Correction(NamedTuple):
     """Both entries are intact sides of a membership, so only the owner knows which is right. ``value`` is unused."""
     claimed_at: float = 0.0
     """If several records have the same name, the one that has changed last gets it."""
+    revokes: bool = False
+    """The entry is a token or a lease that a revocation has missed, and ``value`` makes it invalid."""
 
 
 class Entries:

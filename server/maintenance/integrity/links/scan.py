@@ -18,12 +18,15 @@ from ....identity.records import Group
 from ....mounts.layout import NAMESPACES, ROOT, Namespace
 from . import credentials, memberships, names
 from .entries import Correction, Entries
+from .issuers import token_key
 from .memberships import GROUPS, LISTS, MARKERS
 
 CREDENTIAL_LINK: Final = re.compile(
     r"namespaces/[^/]+/(sys/(token/(parent|entity)|lease/token)/[^/]+/|sys/expire/[0-9a-f]{12}\.[a-z-]+\.)[^/]+"
 )
 """Only the key of such a link matters, so one that no record claims can be written again without a copy."""
+FORMER_LOGIN_LINK: Final = re.compile(r"namespaces/[^/]+/identity/former-logins-of/[^/]+/[^/]+")
+"""Only its key matters too. It outlives its records, and one too many grants nothing."""
 IDENTITY_LINK: Final = re.compile(
     r"(namespaces/[^/]+/)identity/(((entity|group)-(name|grants)|(group-)?alias(-name)?|merged|group-member)/.+)"
 )
@@ -134,7 +137,7 @@ def _named_in(prefix: str, folder: str, name: str, raw: bytes) -> list[str]:
         return [prefix + GROUPS + id_ for id_ in (orjson.loads(raw) if folder == LISTS else Group.load(raw).parents)]
     elif IDENTITY_LINK.fullmatch(prefix + folder + name):
         return [names.directory_of(prefix, prefix + folder).path + raw.decode()]
-    return [credentials.token_key(owner)] if owner else []
+    return [token_key(owner)] if owner else []
 
 
 def describe(correction: Correction, name_of: Callable[[str], str]) -> str:
@@ -143,6 +146,8 @@ def describe(correction: Correction, name_of: Callable[[str], str]) -> str:
     if correction.is_disputed:
         other = f"{source} and " if source != key else ""
         return f"the two sides of a membership disagree ({other}{key}): write the members of that group again"
+    if correction.revokes:
+        return f"a revocation has missed {source}, whose token or auth method is gone"
     if correction.value is None:
         return f"{key} is left over from an earlier version of its record"
     return f"{source} lacks {key}, so a revocation or a login can miss it"

@@ -1,10 +1,11 @@
 """``verify`` reports the indexes that disagree with their records, and a repair derives them."""
 
 import base64
+from contextlib import nullcontext
 
 import orjson
 import pytest
-from caveau.framework.errors import DamagedEntry, PermissionDenied
+from caveau.framework.errors import DamagedEntry, InvalidRequest, PermissionDenied
 from caveau.server.maintenance.integrity.engine import UncachedView
 from caveau.server.maintenance.integrity.links.scan import Links
 from caveau.tests.server.damaging import damage, forget
@@ -188,3 +189,66 @@ async def test_an_external_group_lists_the_members_that_have_its_policies(server
     await verify(server)
     await repair(server)
     assert (await data(server, f"identity/group/id/{group}"))["member_entity_ids"] == [server.bob]
+
+
+@pytest.mark.parametrize("change", ["disable", "move", "replace"])
+async def test_a_token_whose_mount_is_gone_is_revoked_instead_of_linked(server, change):
+    await server.policy("default", 'path "auth/token/*" { capabilities = ["read", "update"] }')
+    token = await log_in(server, "bob")
+    await forget(server, await only_key(server, "sys/lease/id/auth/"))
+    child = await server.token(by=token)
+    await forget(server, await only_key(server, "sys/token/parent/"))
+    if change == "move":
+        await server.call("update", "sys/remount", {"from": "auth/userpass", "to": "auth/staff"})
+    else:
+        await server.call("delete", "sys/auth/userpass")
+    if change == "replace":
+        await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await server.reap()
+    assert await server.alive(token)
+    await verify(server)
+    assert any("a revocation has missed" in problem.cause for problem in server.core.problems.current())
+    assert "revoked" in (await repair(server)).values()
+    assert not await server.alive(token)
+    assert not await server.alive(child)
+    assert not server.core.problems.of_kind("storage_index")
+
+
+@pytest.mark.parametrize("is_revoked", [True, False])
+async def test_a_token_without_the_link_from_its_parent_follows_that_parent(server, is_revoked):
+    parent = await server.token(["root"], at="auth/token/create-orphan")
+    child = await server.token(by=parent)
+    await forget(server, await only_key(server, "sys/token/parent/"))
+    if is_revoked:
+        await server.call("update", "auth/token/revoke-self", token=parent)
+    await verify(server)
+    await repair(server)
+    assert await server.alive(child) != is_revoked
+
+
+@pytest.mark.parametrize("namespace", ["", "team/"])
+@pytest.mark.parametrize("is_revoked", [True, False])
+async def test_a_lease_without_the_link_from_its_token_follows_that_token(server, namespace, is_revoked):
+    await server.call("update", "sys/namespaces/team")
+    await server.call("update", f"{namespace}sys/mounts/ssh", {"type": "ssh"})
+    role = {"key_type": "otp", "default_user": "a", "cidr_list": "10.0.0.0/8"}
+    await server.call("update", f"{namespace}ssh/roles/a", role)
+    token = await server.token(["root"])
+    lease = await server.call("update", f"{namespace}ssh/creds/a", {"ip": "10.0.0.1"}, token)
+    await forget(server, await only_key(server, "sys/lease/token/"))
+    if is_revoked:
+        await server.call("update", "auth/token/revoke-self", token=token)
+    await server.core.namespaces.reaper.reap()
+    await verify(server)
+    await repair(server)
+    await server.core.namespaces.reaper.reap()
+    with pytest.raises(InvalidRequest, match="OTP not found") if is_revoked else nullcontext():
+        await server.call("update", f"{namespace}ssh/verify", {"otp": lease.data["key"]})
+
+
+async def test_a_damaged_marker_of_a_former_login_that_no_record_needs_is_repaired(server):
+    await server.tenant.store.change({(key := f"{IDENTITY}former-logins-of/{server.bob}/unused"): b""})
+    await damage(server, key)
+    await verify(server)
+    assert [*(await repair(server)).values()] == ["repaired"]
+    assert await verify(server) == []
