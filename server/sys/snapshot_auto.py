@@ -121,7 +121,9 @@ class SnapshotAutoRoutes(RouteGroup):
             del values["keep_latest"]
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
-        if p.given - {"name"} and schedules.is_in_effect(schedule):
+        # While the disk is mounted, a script that repeats local_mount_point="" must not make the schedule forget it.
+        gives_up_disk = "local_mount_point" in p.given and await schedules.retention.is_disk_missing(p.name)
+        if p.given - {"name"} and schedules.is_in_effect(schedule) and not gives_up_disk:
             # A snapshot would displace an older one. The entry is written anyway, because it may be damaged.
             self.area.of(req).put(CONFIG_PREFIX + p.name, schedule.dump())
             if schedule != old:
@@ -133,7 +135,7 @@ class SnapshotAutoRoutes(RouteGroup):
             req.on_commit(lambda: schedules.activate(schedule, status))
             req.try_setting(Trial("the first snapshot", partial(schedules.wait_for_snapshot, p.name, status), ()))
         others = [
-            other.name for other in schedules.all.values() if other.name != p.name and other.conflicts_with(schedule)
+            name for name, other in schedules.all.items() if name != p.name and await other.conflicts_with(schedule)
         ]
         warnings: list[str] = []
         if loss := schedule.describe_loss():

@@ -106,7 +106,7 @@ async def schedules_to_keep(archive: Archive, seal: SealCore) -> list[Schedule]:
         with suppress(StoreError):  # ``undone_by`` reports it
             for name in await running.list(CONFIG_PREFIX):
                 current, restored = await running.get(CONFIG_PREFIX + name), await saved.get(CONFIG_PREFIX + name)
-                if current and restored and Schedule.load(restored).deletes_sooner_than(Schedule.load(current)):
+                if current and restored and await Schedule.load(restored).deletes_sooner_than(Schedule.load(current)):
                     kept.append(Schedule.load(current))
     finally:
         await state.close()

@@ -18,10 +18,11 @@ from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ....framework.toolkit.intact_reads import get_intact, is_stored
+from .place import Place
 from .records import CARRYOVER_KEY, STATUS_PREFIX, UNKNOWN_KEYS, Status, ledger_key
-from .target import INCOMPLETE_SUFFIX, time_in_name
+from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, is_regular, time_in_name
 
-_MAX_SUPERSEDED = 1000
+_MAX_SUPERSEDED = _MAX_PRUNED_LATEST = 1000
 
 
 @record_class(frozen=True, slots=True)
@@ -51,6 +52,12 @@ class FileLedger(StoredRecord):
     """Unrecorded files that are known to be older than the data, whatever the clock says. They are not reported."""
     unconfirmed: tuple[str, ...] = later_field((), ignorable=True)
     """The ``files`` that were not stored successfully, or not yet. Such a file may exist, and be damaged."""
+    endpoint: str = later_field("", ignorable=True)
+    """Completes ``destination``: see ``Place.endpoint``."""
+    before_disk: tuple[str, ...] = later_field((), ignorable=True)
+    """The files that were known when ``mount_point`` was noted. The disk may hide them."""
+    pruned_latest: tuple[int, ...] = later_field((), ignorable=True)
+    """The times of the latest snapshots after ``pruned_until`` that the schedule has deleted."""
 
     @classmethod
     def load(cls, raw: bytes) -> Self:
@@ -76,6 +83,30 @@ class FileLedger(StoredRecord):
         good = (name for name in self.files if name not in self.unconfirmed and not name.endswith(INCOMPLETE_SUFFIX))
         return ["", *good][-1]
 
+    @property
+    def place(self) -> Place:
+        return Place.of_file(self.destination, self.endpoint)
+
+    @property
+    def proof_of_move(self) -> set[str]:
+        """The files that can be in the directory without its disk only if the owner has moved them there."""
+        return {*((self.last_good,) if self.last_good else self.unrecorded)} - {*self.before_disk}
+
+    async def is_for(self, place: Place, file_prefix: str) -> bool:
+        return self.destination.rpartition("/")[2] == file_prefix and bool(await self.place.is_same(place))
+
+    def after_pruning(self, file: str) -> FileLedger:
+        time = time_in_name(file)
+        until = max(self.pruned_until, time) if is_regular(file) else self.pruned_until
+        latest = (*self.pruned_latest, int(time)) if file.endswith(LATEST_SUFFIX) else self.pruned_latest
+        later = tuple(each for each in latest if each > until)
+        return replace(self, pruned_until=until, pruned_latest=later[-_MAX_PRUNED_LATEST:])
+
+    def is_copied_back(self, file: str) -> bool:
+        """Return whether a file that has just appeared was pruned, or is older than a regular one that was."""
+        time = time_in_name(file)
+        return time <= self.pruned_until or (file.endswith(LATEST_SUFFIX) and time in self.pruned_latest)
+
     def superseding(self, files: Iterable[str]) -> FileLedger:
         return replace(self, superseded=tuple(dict.fromkeys((*self.superseded, *files)))[-_MAX_SUPERSEDED:])
 
@@ -83,7 +114,10 @@ class FileLedger(StoredRecord):
         """Return what remains of a restored snapshot's ledger. Its last name tells the time of the snapshot."""
         times = [time for time in map(time_in_name, self.files) if time <= now]
         unrecorded, dismissed_at = (*self.unrecorded, *self.files), max([self.dismissed_at, *times])
-        ledger = FileLedger(self.destination, newer=unrecorded, dismissed_at=dismissed_at, mount_point=self.mount_point)
+        ledger = FileLedger(
+            self.destination, newer=unrecorded, dismissed_at=dismissed_at, mount_point=self.mount_point,
+            endpoint=self.endpoint, before_disk=self.before_disk,
+        )  # fmt: skip
         # If this machine's clock is behind, the snapshot's own files seem to be from the future.
         return ledger.superseding(name for name in (*self.superseded, *self.files) if time_in_name(name) > dismissed_at)
 

@@ -7,18 +7,17 @@ from dataclasses import field, replace
 from pathlib import Path
 from typing import Any
 
-from ....framework.errors import InvalidRequest
 from ....framework.host.private_tmp import is_deleted_at_exit
 from ....framework.records import record_class
 from ....framework.storage import Physical, ReadView
 from ....framework.stored_record import StoredRecord, later_field
-from .target import INCOMPLETE_SUFFIX, Target, target_from_options
+from .place import Place
+from .target import INCOMPLETE_SUFFIX, Target, place_from_options, target_from_options
 
 CONFIG_PREFIX, STATUS_PREFIX = "core/snapshots/config/", "core/snapshots/status/"
 CARRYOVER_KEY = "core/snapshots/carryover"  # only release 0.8.0 writes it
 UNKNOWN_KEYS = "unknown"
 _UNKNOWN_FAILURE = "the snapshot has failed: see the server's log"  # for an error without a message
-_PLACE_OPTIONS = ("storage_type", "path_prefix", "aws_s3_endpoint", "aws_s3_bucket")
 
 
 def ledger_key(name: str) -> str:
@@ -74,24 +73,22 @@ class Schedule(StoredRecord):
         )
         return sorted(name for name in mine | theirs if (mine.get(name) or None) != (theirs.get(name) or None))
 
-    def has_same_place(self, other: Schedule) -> bool:
-        return not {*self.differences(other)} & {*_PLACE_OPTIONS}
+    @property
+    def place(self) -> Place:
+        return place_from_options(self.options)
 
-    def deletes_sooner_than(self, other: Schedule) -> bool:
+    async def deletes_sooner_than(self, other: Schedule) -> bool:
         """Return whether this schedule could delete a file that ``other`` has stored and would keep."""
-        if not (self.retain and self.has_same_place(other) and self.file_prefix == other.file_prefix):
+        if not self.retain or self.file_prefix != other.file_prefix:
             return False
         keeps_less = self.retain < other.retain or self.retain * self.interval < other.retain * other.interval
-        return keeps_less or not other.retain
+        return (keeps_less or not other.retain) and await self.place.is_same(other.place) is not False
 
-    def conflicts_with(self, other: Schedule) -> bool:
+    async def conflicts_with(self, other: Schedule) -> bool:
         """Return whether the files of two schedules have the same names, and one of them deletes files."""
         if self.file_prefix != other.file_prefix or not (self.retain or other.retain):
             return False
-        try:
-            return self.target().url("") == other.target().url("")
-        except InvalidRequest:  # the credentials are no longer in the server's environment
-            return False
+        return bool(await self.place.is_same(other.place))
 
 
 @record_class(frozen=True, slots=True)

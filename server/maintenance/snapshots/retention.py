@@ -14,6 +14,7 @@ from ....framework.problems import AdvanceNotice
 from ....storage.repair.location import Location
 from ....storage.store import Store
 from .ledger import FileLedger
+from .place import LOOKUP_TIMEOUT_SECONDS
 from .records import Schedule, ledger_key
 from .target import (
     INCOMPLETE_SUFFIX,
@@ -21,7 +22,7 @@ from .target import (
     LocalDirectory,
     Target,
     file_name_pattern,
-    is_regular,
+    is_mounted,
     time_in_name,
 )
 
@@ -92,9 +93,8 @@ class Retention:
             "snapshots that may have changes that this server lacks": newer,
             "snapshots of another server, or unreadable ones": ledger.foreign if ledger.reports_foreign else (),
         }
-        directory = ledger.destination.rpartition("/")[0]
         return "; ".join(
-            f"{directory} has {kind} ({len(files)}, the newest is {max(files)})"
+            f"{ledger.place.directory} has {kind} ({len(files)}, the newest is {max(files)})"
             for kind, files in groups.items()
             if files
         )
@@ -119,26 +119,47 @@ class Retention:
         """Return the remembered mount point. A cluster has none, because each node has its own disks."""
         return self.of(name).mount_point if self._data and self._is_single() else ""
 
+    async def is_disk_missing(self, name: str) -> bool:
+        """Return whether nothing is mounted at the remembered mount point."""
+        mount_point = self.mount_point(name)
+        with suppress(TimeoutError):  # a disk that hangs is mounted
+            async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
+                return bool(mount_point) and not await is_mounted(mount_point)
+        return False
+
     def forget_mount_point(self, name: str) -> None:
         self.update(name, replace(self.of(name), mount_point=""))
 
     async def claim(self, schedule: Schedule, destination: Target, file: str) -> None:
         """Record a file that is about to be stored. Raises StoreError if it must not be stored there."""
-        ledger, url = self.of(schedule.name), destination.url(schedule.file_prefix)
-        if ledger.destination != url:  # the names stay, because the owner may have moved the files there
-            ledger = FileLedger(
-                url, ledger.files, reports_foreign=True, restored_at=ledger.restored_at, unconfirmed=ledger.unconfirmed
-            )
-            self.update(schedule.name, ledger)
+        ledger = await self._follow(schedule, destination)
         if isinstance(destination, LocalDirectory) and self.mount_point(schedule.name) and not destination.mount_point:
-            await destination.check_same_disk(ledger.mount_point, (*ledger.files, *ledger.unrecorded))
+            await destination.check_same_disk(ledger.mount_point, ledger.proof_of_move)
         await self.note_mount_point(schedule, destination)
         self.record(schedule, file, is_confirmed=False)
+
+    async def _follow(self, schedule: Schedule, destination: Target) -> FileLedger:
+        """Update a ledger to the schedule's destination and ``file_prefix``, and return it."""
+        place, old = destination.place, self.of(schedule.name)
+        is_same = await old.is_for(place, schedule.file_prefix)
+        has_same_disk = old.mount_point and (await place.is_same(old.place) or await place.is_below(old.mount_point))
+        ledger = old = self.of(schedule.name)  # the owner may have dismissed a problem meanwhile
+        if not is_same:  # the names stay, because the owner may have moved the files there
+            ledger = FileLedger(
+                files=old.files, reports_foreign=True, restored_at=old.restored_at, unconfirmed=old.unconfirmed
+            )
+            if has_same_disk:
+                ledger = replace(ledger, mount_point=old.mount_point, before_disk=old.before_disk)
+        ledger = replace(ledger, destination=destination.url(schedule.file_prefix), endpoint=place.endpoint)
+        self.update(schedule.name, ledger)
+        return ledger
 
     async def note_mount_point(self, schedule: Schedule, destination: Target) -> None:
         if isinstance(destination, LocalDirectory) and self._data:  # any number of nodes can share PostgreSQL
             mount_point = await destination.separate_mount_point(self._data.directory) if self._is_single() else ""
-            self.update(schedule.name, replace(self.of(schedule.name), mount_point=mount_point))
+            if mount_point != (ledger := self.of(schedule.name)).mount_point:
+                known = (*ledger.files, *ledger.unrecorded) if mount_point else ()
+                self.update(schedule.name, replace(ledger, mount_point=mount_point, before_disk=known))
 
     def record(self, schedule: Schedule, file: str, *, is_confirmed: bool) -> None:
         ledger = self.of(schedule.name)
@@ -173,17 +194,17 @@ class Retention:
         ledger = self.of(schedule.name)
         if file not in ledger.files or file == ledger.last_good:
             return
-        is_shared = file in self._files_of(self.ledgers.keys() - {schedule.name}, ledger.destination)
-        is_ours = not is_shared and await destination.cluster_id(self._clock, file) in (None, "", cluster_id)
+        others = [name for name, other in self.ledgers.items() if name != schedule.name and file in other.files]
+        is_same = {name: await self.of(name).place.is_same(destination.place) for name in others}
+        # If another schedule has just left the file to this one, nobody else is going to delete it.
+        is_shared = [is_same[name] for name in others if file in self.of(name).files]
+        if None in is_shared:  # the next pruning tries again
+            return
+        is_ours = not any(is_shared) and await destination.cluster_id(self._clock, file) in (None, "", cluster_id)
         if not is_ours or await destination.delete(self._clock, file):
             self.forget(schedule, file)
-            if is_ours and is_regular(file) and (time := time_in_name(file)) <= self._clock.time():
-                ledger = self.of(schedule.name)
-                self.update(schedule.name, replace(ledger, pruned_until=max(ledger.pruned_until, time)))
-
-    def _files_of(self, names: Iterable[str], destination: str) -> set[str]:
-        ledgers = map(self.of, names)
-        return {file for ledger in ledgers if ledger.destination == destination for file in ledger.files}
+            if is_ours and time_in_name(file) <= self._clock.time():
+                self.update(schedule.name, self.of(schedule.name).after_pruning(file))
 
     async def list_files(self, schedule: Schedule, destination: Target) -> set[str]:
         listing = await destination.names(self._clock, f"{schedule.file_prefix}-")
@@ -195,8 +216,10 @@ class Retention:
         ``created`` is when this cluster was initialized. Raises StoreError.
         """
         listed, ledger = await self.list_files(schedule, destination), self.of(schedule.name)
-        others = self.ledgers.keys() - self.deleted - {schedule.name}
-        unknown = listed - {*ledger.files} - self._files_of(others, ledger.destination)
+        unknown = listed - {*ledger.files}
+        for other in map(self.of, self.ledgers.keys() - self.deleted - {schedule.name}):
+            if not unknown.isdisjoint(other.files) and await other.place.is_same(destination.place) is not False:
+                unknown -= {*other.files}
         ours = unknown & {*ledger.unrecorded}
         # A local file may have become readable. In a bucket, each look costs a request.
         settled = () if isinstance(destination, LocalDirectory) else ledger.foreign
@@ -209,10 +232,9 @@ class Retention:
         ledger = self.of(schedule.name)  # the owner may have dismissed a problem meanwhile
         taken_over = {name for name in ours if 0 < time_in_name(name) <= ledger.unrecorded_until}
         foreign = unknown - ours
-        # A file that has appeared only after a later one was pruned has been copied back from an archive.
         appeared = ours - taken_over - {*ledger.unrecorded}
         ledger = replace(
-            ledger.superseding(name for name in sorted(appeared) if time_in_name(name) <= ledger.pruned_until),
+            ledger.superseding(filter(ledger.is_copied_back, sorted(appeared))),
             files=(*sorted(taken_over), *ledger.files),
             unrecorded_until=0.0,
             newer=tuple(sorted(ours - taken_over)),

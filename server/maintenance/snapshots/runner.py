@@ -190,8 +190,8 @@ class Runner:
         self._mount_deadline = -inf
         return False
 
-    def _is_known(self, schedule: Schedule, destination: Target) -> bool:
-        return self._retention.of(schedule.name).destination == destination.url(schedule.file_prefix)
+    async def _is_known(self, schedule: Schedule, destination: Target) -> bool:
+        return await self._retention.of(schedule.name).is_for(destination.place, schedule.file_prefix)
 
     async def _examine(self, schedule: Schedule) -> None:
         """Look at the destination once after a start, because outdated data has a wrong idea of what is there."""
@@ -200,7 +200,7 @@ class Runner:
         self._needs_examination = False
         with contextlib.suppress(Exception):  # the next snapshot reports it
             destination, status = schedule.target(), self.status
-            if not self._is_known(schedule, destination):
+            if not await self._is_known(schedule, destination):
                 return
             await self._retention.note_mount_point(schedule, destination)
             last = status.latest or status.url.rpartition("/")[2]
@@ -369,7 +369,7 @@ class Runner:
 
         Raises StoreError if the destination cannot be listed.
         """
-        if not schedule.retain or self._is_pruning_paused or not self._is_known(schedule, destination):
+        if not schedule.retain or self._is_pruning_paused or not await self._is_known(schedule, destination):
             return ""
         if await self._is_disk_missing(schedule):
             return ""

@@ -27,6 +27,7 @@ from ....framework.records import record_class
 from ....framework.wire import LINE
 from ....storage.snapshot_file import read_meta
 from .errors import NameTaken
+from .place import Place
 
 if TYPE_CHECKING:
     from aiohttp import ClientResponse
@@ -91,6 +92,7 @@ class Bucket:
     path_style: bool
     tls: bool
     encryption: Mapping[str, str]  # the headers that request encryption at rest
+    place: Place
     role_credentials: AmbientCredentials = field(default_factory=AmbientCredentials)
 
     def url(self, name: str) -> str:
@@ -125,10 +127,16 @@ class Bucket:
                 except _Conflict:
                     if not await self._has_arrived(clock, name, sent):  # a retry conflicts with the first attempt
                         raise NameTaken(self.url(name), _UNKNOWN_OWNER) from None
-                except StoreError:
+                except StoreError as error:
                     # Services that reject these headers do so with various statuses, or by closing the connection.
                     # During an outage, however, the condition must stay, so only a denied lookup is tolerated.
-                    if not await self._has_arrived(clock, name, sent, _AccessDenied):
+                    try:
+                        has_arrived = await self._has_arrived(clock, name, sent, _AccessDenied)
+                    except NameTaken:
+                        raise
+                    except StoreError:  # The response to a HEAD has no body, so only the upload's error has a reason.
+                        raise error from None
+                    if not has_arrived:
                         await upload({})
         with suppress(_AccessDenied):  # the credentials may permit only writes
             async with self._request(clock, "HEAD", name) as response:
@@ -271,14 +279,12 @@ class Bucket:
 
 def bucket_from_options(options: Mapping[str, Any]) -> Bucket:
     """Create a bucket from the fields of a schedule and AWS's environment variables. Raises InvalidRequest."""
-    name, region = options["aws_s3_bucket"], options["aws_s3_region"] or os.environ.get("AWS_REGION", "us-east-1")
+    name, region = options["aws_s3_bucket"], _region(options)
     if not _BUCKET_NAME.fullmatch(name):
         raise InvalidRequest("aws_s3_bucket is missing or not a valid name")
     if not _REGION.fullmatch(region):
         raise InvalidRequest("aws_s3_region is not a valid name")
-    endpoint = options["aws_s3_endpoint"]
-    scheme, _, host = endpoint.rpartition("://")
-    host = host.rstrip("/") or f"s3.{region}.{PARTITIONS[partition_of(region)].domain}"
+    scheme, host = _scheme_and_host(options)
     if scheme not in ("", "http", "https") or not _HOST.fullmatch(host):
         raise InvalidRequest("aws_s3_endpoint must be a host with an optional port")
     credentials, encryption = _static_credentials(options), _encryption_headers(options)
@@ -290,8 +296,30 @@ def bucket_from_options(options: Mapping[str, Any]) -> Bucket:
     tls = scheme != "http" and not options["aws_s3_disable_tls"]
     # wildcard certificates only cover one label, and an IP address has no subdomains
     path_style = options["aws_s3_force_path_style"] or (tls and "." in name) or bool(_IP_HOST.fullmatch(host))
+    place = bucket_place(options)
+    return Bucket(name, _key_prefix(options), region, credentials, host, path_style, tls, encryption, place)
+
+
+def bucket_place(options: Mapping[str, Any]) -> Place:
+    """Return the place of a schedule's bucket. All regional endpoints of an AWS partition have the same buckets."""
+    host = re.sub(r"\.?(:(80|443))?$", "", _scheme_and_host(options)[1].lower())
+    domain = PARTITIONS[partition_of(_region(options))].domain
+    endpoint = partition_of(_region(options)) if host.endswith(f".{domain}") else host
+    return Place.of_file(f"s3://{options['aws_s3_bucket']}/{_key_prefix(options)}", endpoint)
+
+
+def _region(options: Mapping[str, Any]) -> str:
+    return options["aws_s3_region"] or os.environ.get("AWS_REGION", "us-east-1")
+
+
+def _scheme_and_host(options: Mapping[str, Any]) -> tuple[str, str]:
+    (scheme, _, host), region = options["aws_s3_endpoint"].rpartition("://"), _region(options)
+    return scheme, host.rstrip("/") or f"s3.{region}.{PARTITIONS[partition_of(region)].domain}"
+
+
+def _key_prefix(options: Mapping[str, Any]) -> str:
     prefix = options["path_prefix"].strip("/")
-    return Bucket(name, f"{prefix}/" if prefix else "", region, credentials, host, path_style, tls, encryption)
+    return f"{prefix}/" if prefix else ""
 
 
 def _static_credentials(options: Mapping[str, Any]) -> Credentials | None:

@@ -127,7 +127,9 @@ class Schedules:
             snapshot_time = datetime.fromisoformat(meta["time"]).timestamp()
         entries = {}
         for name, ledger in self.retention.ledgers.items():
-            entries[ledger_key(name)] = ledger.after_restore(snapshot_time, now).dump()
+            # The snapshot may bring a deleted schedule back, which must not prune what the owner has kept since.
+            restored = ledger.voided(now) if name in self.retention.deleted else ledger
+            entries[ledger_key(name)] = restored.after_restore(snapshot_time, now).dump()
             entries[STATUS_PREFIX + name] = statuses.get(name, Status(keys=UNKNOWN_KEYS)).after_restore(now).dump()
         return entries
 
@@ -189,7 +191,7 @@ class Schedules:
         if runner is None:
             self.retention.resume(name)
             self._damaged.discard(name)
-        if runner is not None and runner.schedule.has_same_place(schedule):
+        if runner is not None and runner.schedule.place == schedule.place:
             runner.change(schedule, status)
         else:
             self._stop(name)  # the earlier destination may be hanging

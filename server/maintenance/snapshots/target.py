@@ -21,6 +21,7 @@ from ....framework.host.paths import is_file, is_mount_point
 from ....framework.records import record_class
 from .disk_calls import call_on_disk, wait_until_writable
 from .errors import NameTaken
+from .place import Place
 
 if TYPE_CHECKING:
     from .s3 import Bucket
@@ -45,6 +46,15 @@ def target_from_options(options: Mapping[str, Any]) -> Target:
     if mount_point and not path.is_relative_to(mount_point):
         raise InvalidRequest(f"path_prefix must be in local_mount_point ({mount_point}): change or clear that too")
     return LocalDirectory(path, options["local_max_space"], mount_point)
+
+
+def place_from_options(options: Mapping[str, Any]) -> Place:
+    """Return the place of a stored schedule. Unlike its target, that needs no credentials."""
+    if options["storage_type"] == "aws-s3":
+        from .s3 import bucket_place
+
+        return bucket_place(options)
+    return LocalDirectory(Path(options["path_prefix"])).place
 
 
 def file_name(file_prefix: str, time: float, suffix: str = ".snap") -> str:
@@ -117,6 +127,10 @@ class LocalDirectory:
     max_bytes: int = 0  # for a new snapshot and the files in ``counted`` together; 0 for no limit
     mount_point: Path | None = None
     counted: tuple[str, ...] = ()
+
+    @property
+    def place(self) -> Place:
+        return Place(str(self.path))
 
     def url(self, name: str) -> str:
         return str(self.path / name)
@@ -195,7 +209,7 @@ class LocalDirectory:
         return await call_on_disk(self.path, find)
 
     async def check_same_disk(self, mount_point: str, files: Collection[str]) -> None:
-        """Raise StoreError if the disk of the earlier snapshots is missing, unless the owner has moved them here."""
+        """Raise StoreError if the disk of the earlier snapshots is missing, unless one of ``files`` is here."""
         if await is_mounted(mount_point):
             return
         with contextlib.suppress(OSError):

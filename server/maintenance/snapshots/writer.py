@@ -19,6 +19,7 @@ from ....storage.data_file import RetainsLog
 from ...seal.root_key import UNENCRYPTED_KEYS
 from ...seal.unseal import SealCore
 from .errors import NameTaken
+from .place import Place
 from .target import INCOMPLETE_SUFFIX, LATEST_SUFFIX, LocalDirectory, Target
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
     from .own import OwnSnapshot
     from .server_snapshots import ServerSnapshots
 
-_MAX_RECENT_URLS = 100
+_MAX_RECENT_FILES = 100
 _MAX_LOG_HOLD_SECONDS = 300.0  # how long a Raft node keeps its log for a snapshot that is being stored
 
 
@@ -48,13 +49,13 @@ class SnapshotWriter:
         self.own: OwnSnapshot | None = None
         """Set for local storage."""
         self.last_bytes = 0
-        self._lock, self._url_locks = asyncio.Lock(), NamedLocks()
+        self._lock, self._file_locks = asyncio.Lock(), NamedLocks()
         self._last_number = self._kept_number = 0
-        self._recent_urls: deque[str] = deque(maxlen=_MAX_RECENT_URLS)
+        self._recent_files: deque[tuple[Place, str]] = deque(maxlen=_MAX_RECENT_FILES)
 
     def has_sent(self, destination: Target, name: str) -> bool:
         """Return whether this process has recently tried to store a file, which may have arrived despite an error."""
-        return destination.url(name) in self._recent_urls
+        return (destination.place, name) in self._recent_files
 
     async def maintain_own(self) -> None:
         """Renew the node's own snapshot if that is necessary."""
@@ -142,13 +143,15 @@ class SnapshotWriter:
 
         The cluster's ID would not do, because a restored copy of a server has the same ID and the same schedule.
         """
-        url = destination.url(name)
-        async with self._url_locks(url):  # two schedules can have the same destination
-            is_repeated = url in self._recent_urls
-            self._recent_urls.append(url)  # beforehand, because a file can arrive despite an error or a cancellation
+        place = destination.place
+        # Two schedules can have the same destination.
+        async with self._file_locks(f"{await place.identity() or place}/{name}"):
+            earlier = {other for other, other_name in self._recent_files if other_name == name}
+            is_repeated = place in earlier or any(await asyncio.gather(*map(place.is_same, earlier)))
+            self._recent_files.append((place, name))  # beforehand, because a file can arrive despite an error
             try:
                 await destination.put(self._seal.clock, name, file, replace=is_repeated)
             except NameTaken:
                 with contextlib.suppress(ValueError):  # later uploads may have displaced it
-                    self._recent_urls.remove(url)
+                    self._recent_files.remove((place, name))
                 raise
