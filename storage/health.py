@@ -56,7 +56,7 @@ class StorageHealth:
         self.can_fail_over: Callable[[], bool] = lambda: False
         """Whether this node leads a cluster in which a node with intact data can take over, or is healing itself."""
         self.can_heal: Callable[[Finding], bool] = lambda finding: False
-        """Whether this node tries to replace a damaged entry or file automatically, from its own copy or from its peers."""
+        """Whether this node tries to replace a damaged entry or file, from its own copy or from its peers."""
         self.write_requests = self.checked_write_requests = 0
         """How many write requests a Raft node has started: in total, and before its digest last matched."""
         self.heal: Callable[..., Awaitable[bool]] = lambda after_scrub=False: asyncio.sleep(0, False)
