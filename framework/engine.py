@@ -97,8 +97,9 @@ class System(Protocol):
     def signs_listener(self) -> bool:
         """Return whether this mount issues the server's own TLS certificate, so that clients trust its CA for it."""
 
-    async def is_certificate_revoked(self, der: bytes) -> bool:
-        """Return whether a PKI mount of this namespace has revoked a certificate, other than by a lease's expiry."""
+    async def is_chain_revoked(self, certificates: Sequence[bytes]) -> bool:
+        """Return whether a PKI mount of this namespace has revoked a certificate of a chain (DER, leaf first), or a CA
+        above its last one. The expiry of a lease does not count."""
 
     def is_local(self) -> bool:
         """Return whether the mount was enabled with ``local``."""
@@ -227,9 +228,10 @@ _JOB_BACKOFF = Backoff(60.0, 600.0)  # leaves several attempts in the shortest r
 
 @runtime_checkable
 class CertificateAuthority(Protocol):
-    """An engine that ``System.is_certificate_revoked`` consults."""
+    """An engine that ``System.is_chain_revoked`` consults."""
 
     async def has_revoked_certificate(self, storage: ReadView, der: bytes) -> bool: ...
+    async def issuer_certificates(self, storage: ReadView, der: bytes) -> list[bytes]: ...
 
 
 class Engine:

@@ -83,9 +83,8 @@ class Crls(Entries):
         """Return whether a PKI mount of the namespace, or any CRL, revokes a certificate in the chain. Outdated CRLs
         are first refreshed from their URL.
         """
-        for certificate in path:
-            if await self.system.is_certificate_revoked(certificate.public_bytes(Encoding.DER)):
-                return True
+        if await self.system.is_chain_revoked([certificate.public_bytes(Encoding.DER) for certificate in path]):
+            return True
         serials, now = {str(certificate.serial_number) for certificate in path}, self.clock.time()
         for name in await req.storage.list("crl/"):
             crl = await self.get_crl(req.storage, name)

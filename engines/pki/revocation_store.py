@@ -87,6 +87,14 @@ class RevocationStore(Store):
         revocation = await self.revocation_of(storage, certificate)
         return revocation is not None and not revocation.is_expiry
 
+    async def issuer_certificates(self, storage: ReadView, der: bytes) -> list[bytes]:
+        """Return the mount's certificates of the CA that has signed a certificate, as DER. A root has none."""
+        certificate = parse_certificate(der)
+        if certificate is None or certificate.issuer == certificate.subject:
+            return []
+        issuers = (await self.authorities(IntactView(storage))).issuers_of_certificate(certificate)
+        return [issuer.certificate.public_bytes(Encoding.DER) for issuer in issuers]
+
     async def revocation_by(
         self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str
     ) -> Revocation | None:

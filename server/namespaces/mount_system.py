@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import chain
 from typing import Any, TypeVar
@@ -137,14 +137,30 @@ class MountSystem:
         paths = {listener.tls_acme_ca_directory.strip("/") for listener in self._tenant.current.config.listeners}
         return not self._tenant.namespace.path and self.point.rstrip("/") in paths
 
-    async def is_certificate_revoked(self, der: bytes) -> bool:
-        for mount in [mount for mount in self._tenant.router if mount.entry.type == "pki"]:
-            storage = PrefixView(self._tenant.store, mount.prefix)
-            if isinstance(mount.engine, CertificateAuthority) and await mount.engine.has_revoked_certificate(
-                storage, der
-            ):
-                return True
-        return False
+    async def is_chain_revoked(self, certificates: Sequence[bytes]) -> bool:
+        engines = [
+            (mount.engine, PrefixView(self._tenant.store, mount.prefix))
+            for mount in self._tenant.router
+            if mount.entry.type == "pki" and isinstance(mount.engine, CertificateAuthority)
+        ]
+
+        async def is_revoked(der: bytes) -> bool:
+            return any([await engine.has_revoked_certificate(storage, der) for engine, storage in engines])
+
+        if any([await is_revoked(der) for der in certificates[:-1]]):
+            return True
+        # The chain ends with what a role trusts, which may be an intermediate CA or the leaf itself. A CA above it can
+        # have several certificates after it was reissued or cross-signed, so one path without a revocation is enough.
+        candidates, has_revoked_path = [certificates[-1]], False
+        for der in candidates:
+            if await is_revoked(der):
+                has_revoked_path = True
+                continue
+            issuers = {each for engine, storage in engines for each in await engine.issuer_certificates(storage, der)}
+            if not issuers:
+                return False
+            candidates += issuers.difference(candidates)
+        return has_revoked_path
 
     def is_local(self) -> bool:
         mount = self._tenant.router.get(self.point)

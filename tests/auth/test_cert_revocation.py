@@ -56,20 +56,34 @@ async def test_another_ca_can_use_the_same_name_and_serial_number(server):
     assert await log_in(server, (twin.certificate.public_bytes(DER),))
 
 
+@pytest.mark.parametrize("trusted", ["leaf", "intermediate", "root"])
 @pytest.mark.parametrize("revoked", ["intermediate", "root"])
-async def test_a_revoked_ca_rejects_its_certificates(server, revoked):
+async def test_a_revoked_ca_rejects_its_certificates(server, root, revoked, trusted):
     await write(server, "sys/mounts/sub", type="pki")
     request = await write(server, "sub/intermediate/generate/internal", common_name="Sub", key_type="ec")
     sub = await write(server, "pki/root/sign-intermediate", csr=request["csr"], common_name="Sub", ttl="48h")
     await write(server, "sub/intermediate/set-signed", certificate=sub["certificate"])
     await write(server, "sub/roles/devices", **ROLE)
-    certificates = chain(await write(server, "sub/issue/devices", common_name="laptop"), sub)
+    leaf = await write(server, "sub/issue/devices", common_name="laptop")
+    anchor = {"leaf": leaf, "intermediate": sub, "root": root}[trusted]
+    await write(server, "auth/cert/certs/devices", certificate=anchor["certificate"])
+    certificates = chain(leaf, sub)
     assert await log_in(server, certificates)
     if revoked == "root":
         await write(server, "pki/issuer/default/revoke")
     else:
         await write(server, "pki/revoke", serial_number=sub["serial_number"])
     assert not await log_in(server, certificates)
+
+
+async def test_a_pinned_certificate_logs_in_while_its_ca_has_a_valid_certificate(server, root):
+    leaf = await write(server, "pki/issue/devices", common_name="laptop")
+    await write(server, "auth/cert/certs/devices", certificate=leaf["certificate"])
+    reissued = await write(server, "pki/root/generate/existing", common_name="Root", key_ref=root["key_id"])
+    await write(server, f"pki/issuer/{root['issuer_id']}/revoke")
+    assert await log_in(server, chain(leaf))
+    await write(server, f"pki/issuer/{reissued['issuer_id']}/revoke")
+    assert not await log_in(server, chain(leaf))
 
 
 async def test_a_leased_certificate_outlives_an_expired_token_but_not_a_revoked_one(server):
