@@ -60,6 +60,9 @@ class RoleRoutes(Store):
         changed = {name: getattr(p if name in p.given else role, name) for name in FIELDS}
         if "key_type" in p.given and "key_bits" not in p.given:
             changed["key_bits"] = 0
+        removes_ranges = role.allowed_ip_sans_cidr and not changed["allowed_ip_sans_cidr"]
+        if removes_ranges and "allow_ip_sans" not in p.given and self.system.signs_listener():
+            changed["allow_ip_sans"] = False  # as in a write; otherwise the role would allow the server's address
         return await self._validate_and_save_role(req, p.name, changed)
 
     @delete("roles/{name}", loses="nothing")

@@ -1,6 +1,7 @@
 """A client gets a certificate for an IP address or localhost only if its role and its policy allow that."""
 
 import json
+from contextlib import nullcontext
 
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied
@@ -47,6 +48,17 @@ async def test_the_mount_that_signs_the_listener_needs_an_explicit_setting(serve
     assert await issue(server, APPS | setting, request_, "pki") == await issue(server, APPS, request_, "other")
     await server.call("patch", "pki/roles/web", {"ttl": "2h"})
     await server.call("update", "pki/issue/web", request_)
+
+
+@pytest.mark.parametrize(
+    ("mount", "setting", "allows_all"),
+    [("pki", {}, False), ("pki", {"allow_ip_sans": True}, True), ("other", {}, True)],
+)
+async def test_removing_the_address_ranges_does_not_allow_the_servers_address(server, mount, setting, allows_all):
+    await server.call("update", f"{mount}/roles/web", APPS | {"allowed_ip_sans_cidr": "10.0.0.0/8"})
+    await server.call("patch", f"{mount}/roles/web", {"allowed_ip_sans_cidr": [], **setting})
+    with nullcontext() if allows_all else pytest.raises(InvalidRequest, match="not allowed"):
+        await server.call("update", f"{mount}/issue/web", BY_ADDRESS)
 
 
 async def test_an_excluded_common_name_does_not_evade_the_policy(server):
