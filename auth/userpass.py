@@ -154,8 +154,8 @@ class Userpass(Engine):
         self._store_user(req, p, await self._reset_password(req, user, p))
 
     async def _reset_password(self, req: Request, user: User, p: NewPassword) -> User:
-        """Return the user with a password that was set without the current one. This also unbinds the user's passkeys
-        and revokes the user's refresh tokens.
+        """Return the user with a password that was set without the current one. This also unbinds the user's passkeys,
+        deletes them unless the user has 2FA, and revokes the user's refresh tokens.
 
         Writing the same password again is not a reset, because configuration tools do that on every run.
         """

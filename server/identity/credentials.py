@@ -112,6 +112,13 @@ class Revocation:
         """The user's current and former entities, for the credentials that do not record their login."""
         return {self.entity.id, *(scope.entity.id for scope in self.scopes)}
 
+    @property
+    def password_mounts(self) -> Collection[str] | None:
+        """Like ``mounts``, for what depends on one password. An auth method reports only on its own accounts."""
+        if self.req is not None and self.req.mount.entry.table == "auth":
+            return {self.req.mount.entry.accessor}
+        return self.mounts
+
     def covers(self, mount_accessor: str) -> bool:
         return self.mounts is None or mount_accessor in self.mounts
 
@@ -299,10 +306,10 @@ class CredentialRevoker:
             self._identity.access_token_generations.advance(r.view, entity_id)
 
     async def _withdraw_invitation(self, r: Revocation) -> None:
-        invitations = self._identity.invitations
+        invitations, mounts = self._identity.invitations, r.password_mounts
         intact = IntactView(r.view)
-        old = None if r.mounts is None else await invitations.get(intact, r.entity.id)
-        if r.mounts is None or intact.skipped or (old and r.covers(old.mount_accessor)):
+        old = None if mounts is None else await invitations.get(intact, r.entity.id)
+        if mounts is None or intact.skipped or (old and old.mount_accessor in mounts):
             invitations.delete(r.view, r.entity.id)
 
     async def _withdraw_issued_invitations(self, r: Revocation) -> None:
@@ -331,7 +338,7 @@ class CredentialRevoker:
     async def _remove_passkeys(self, r: Revocation) -> None:
         assert r.req is not None
         try:
-            await remove_passkeys_without_2fa(self._identity, self._two_factor, r.req, r.entity.id, r.mounts)
+            await remove_passkeys_without_2fa(self._identity, self._two_factor, r.req, r.entity.id, r.password_mounts)
         except StorageDamaged:  # The user may have 2FA.
             r.missed["passkeys"] = _DAMAGED_PASSKEYS_WARNING
 
@@ -368,6 +375,7 @@ _THEFT: Final = {*_RECOVERY, Event.MACHINE_REVOKED}  # an attacker may have had 
 _ALL_SESSIONS: Final = {Event.SESSIONS_REVOKED, Event.PASSWORD_CHANGED, Event.ACCOUNT_DELETED, *_THEFT}
 _LOGIN_REMOVED: Final = {Event.PASSWORD_OVERWRITTEN, Event.ALIAS_REMOVED}
 _PASSWORD_REPLACED: Final = {Event.PASSWORD_CHANGED, Event.PASSWORD_OVERWRITTEN, Event.ACCOUNT_DELETED}
+_LOGIN_SUSPENDED: Final = {Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED}
 _DELETION: Final = {Event.DELETED, Event.OFFBOARDED}
 _ID_REMOVED: Final = {*_DELETION, Event.MERGED}
 
@@ -439,10 +447,9 @@ KINDS: Final = (
     Kind(
         "Invitation for the user",
         "A caller who may set the user's password",
-        revoked_by={*_RECOVERY, *_ID_REMOVED, Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED, Event.REPAIRED},
+        revoked_by={*_RECOVERY, *_PASSWORD_REPLACED, *_ID_REMOVED, *_LOGIN_SUSPENDED, Event.REPAIRED},
         revoke=CredentialRevoker._withdraw_invitation,
         folder="identity/invitation/",
-        invalid_after=_PASSWORD_REPLACED,
     ),
     Kind(
         "Invitation that the user issued",
@@ -477,12 +484,12 @@ KINDS: Final = (
         "Passkey in place of a password",
         "A direct login with the password or a current factor, or an invited user",
         invalid_after={*_RECOVERY, *_DELETION, *_PASSWORD_REPLACED},
-        suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},
+        suspended_by=_LOGIN_SUSPENDED,
     ),
     Kind(
         "Passkey of a user without 2FA, as a future second factor",
         "A direct login with the password, or an invited user",
-        revoked_by={Event.PASSWORD_CHANGED, Event.PASSWORD_RESET},
+        revoked_by={*_PASSWORD_REPLACED, Event.PASSWORD_RESET},
         revoke=CredentialRevoker._remove_passkeys,
         invalid_after={Event.LOST_PHONE, *_DELETION},
     ),
@@ -500,7 +507,7 @@ KINDS: Final = (
         revoked_by={*_THEFT, Event.OFFBOARDED},
         revoke=CredentialRevoker._revoke_webhooks,
         invalid_after={Event.ACCOUNT_DELETED, Event.DELETED},
-        suspended_by={Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED},
+        suspended_by=_LOGIN_SUSPENDED,
     ),
     Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),
     Kind("AppRole secret ID, or a certificate without a lease", "A token whose policies allow it"),

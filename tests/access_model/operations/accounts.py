@@ -30,6 +30,8 @@ def _restrict(step, account, method, path, /, **data):
 def _set_password(step, account, password):
     if password is None or password != account.password:
         step.world.ledger.end("password", account)
+        if (entity := step.world.directory.entity_of(account)) and entity not in step.world.directory.two_factor:
+            step.world.ledger.release_factors(entity, "passkey")
     account.password, account.exists = password, True
 
 

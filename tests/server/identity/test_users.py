@@ -105,7 +105,7 @@ async def test_what_invalidates_an_invitation(server, event):
         )
     with pytest.raises(InvalidRequest, match="this invitation"):
         await invitation(server, "accept", user["invitation"]["token"], password="too late")
-    if event not in ("replaced", "rewritten"):  # Only accepting it checks the password.
+    if event != "replaced":  # The reset has created another invitation.
         with pytest.raises(NotFound):
             await server.call("read", f"{entity}/invitation")
 

@@ -72,7 +72,9 @@ async def test_with_2fa_the_password_is_not_enough(server):
 async def test_an_old_token_and_passkey_give_no_access_after_a_reset(server):
     device = await server.add_passkey()
     options = await server.post(f"{OWN}/options", server.session, password=PASSWORD)
+    await server.enforce("strict", "passkey")  # Otherwise, the reset would delete the passkey.
     await server.call("update", "auth/userpass/users/ann/password", {"password": "reset"})
+    await server.call("delete", "identity/mfa/login-enforcement/strict")
     with pytest.raises(InvalidRequest, match="password is required"):
         await server.add_passkey(**await server.proof(device))
     with pytest.raises(InvalidRequest, match="challenge has expired"):

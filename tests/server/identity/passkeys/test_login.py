@@ -136,14 +136,6 @@ async def test_a_clone_with_an_older_signature_counter_is_rejected(server):
     await assert_rejected(server.passkey_login(device))
 
 
-async def test_for_a_recreated_user_the_old_passkey_is_only_a_second_factor(server):
-    device = await server.add_passkey()
-    await server.call("delete", "auth/userpass/users/ann")
-    await server.call("update", "auth/userpass/users/ann", {"password": PASSWORD})
-    await assert_rejected(server.passkey_login(device))
-    assert [passkey["passwordless"] for passkey in await server.passkeys(await log_in(server, "ann"))] == [False]
-
-
 @pytest.mark.parametrize("path", ["auth/userpass/users/ann", "auth/userpass/users/ann/password"])
 async def test_overwriting_a_password_unbinds_passkeys_only_if_it_differs(server, path):
     device = await server.add_passkey()

@@ -20,12 +20,21 @@ async def reset(server):
     return await server.call("update", path, {"password": "new"}, await server.token(["desk"]))
 
 
+async def overwrite(server):
+    await server.call("update", "auth/userpass/users/ann/password", {"password": "new"})
+
+
+async def recreate(server):
+    await server.call("delete", "auth/userpass/users/ann")
+    await server.call("update", "auth/userpass/users/ann", {"password": "new"})
+
+
 @pytest.fixture(autouse=True)
 async def _may_change_password(server):
     await server.policy("ann", allow("auth/userpass/users/ann/change-password"))
 
 
-@pytest.mark.parametrize("replace", [change, reset])
+@pytest.mark.parametrize("replace", [change, reset, overwrite, recreate])
 async def test_a_user_without_2fa_loses_their_passkeys(server, replace):
     planted = await server.add_passkey()
     await replace(server)
@@ -36,7 +45,7 @@ async def test_a_user_without_2fa_loses_their_passkeys(server, replace):
     assert "passkey" not in (await server.password_login("new"))["mfa_requirement"]
 
 
-@pytest.mark.parametrize("replace", [change, reset])
+@pytest.mark.parametrize("replace", [change, reset, overwrite, recreate])
 async def test_the_passkeys_of_a_user_with_2fa_stay_as_second_factors(server, replace):
     device = await server.add_passkey()
     await server.require_passkey(device)
@@ -61,7 +70,8 @@ async def test_users_can_add_their_own_passkey_again(server):
     assert (await server.passkey_login(device))["client_token"]
 
 
-async def test_a_change_keeps_the_passkeys_of_the_users_other_account(server):
+@pytest.mark.parametrize("replace", [change, overwrite, recreate])
+async def test_the_users_other_account_keeps_its_passkeys(server, replace):
     await server.call("update", "sys/auth/other", {"type": "userpass"})
     await server.call("update", "auth/other/users/ann", {"password": PASSWORD})
     accessor = (await server.call("read", "sys/auth")).data["other/"]["accessor"]
@@ -70,7 +80,7 @@ async def test_a_change_keeps_the_passkeys_of_the_users_other_account(server):
     )
     other = (await server.call("update", "auth/other/login/ann", {"password": PASSWORD}, "")).auth["client_token"]
     device = await server.add_passkey(token=other)
-    await change(server)
+    await replace(server)
     assert (await server.passkey_login(device))["client_token"]
 
 
