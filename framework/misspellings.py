@@ -43,6 +43,8 @@ def _is_restriction(spec: Spec) -> bool:
         return bool(_default(spec))
     if spec.key in _GRANTING_NAMES:
         return False
+    if spec.field.wrong_names:
+        return True
     return spec.wire is LIMITS or spec.key in _RESTRICTING_NAMES or bool(_RESTRICTING_PATTERN.fullmatch(spec.key))
 
 
@@ -50,22 +52,29 @@ def reject_misspelled_restrictions(params: Params, body: Mapping[str, Any]) -> N
     """Raise InvalidRequest if an unknown field of ``body`` has a value for a restriction that ``params`` lacks."""
     if params.open:
         return
-    from difflib import get_close_matches  # Few requests need it.
-
-    specs = {_simplify(key): spec for spec in params.specs.values() for key in spec.keys}
+    specs = {_simplify(key): spec for spec in params.specs.values() for key in (*spec.keys, *spec.field.wrong_names)}
     if not any(map(_is_restriction, specs.values())):
         return
     known = {key for spec in params.specs.values() for key in spec.keys}
     unknown = (key for key, raw in body.items() if key not in known and raw not in (None, "", [], {}))
     for key in islice(unknown, _MAX_COMPARED_FIELDS):
-        # Only the closest name counts: allow_uri_sans means allowed_uri_sans, although it resembles allow_ip_sans too.
-        for match in get_close_matches(_simplify(key[:_MAX_NAME_LENGTH]), specs, 1, _SIMILARITY_CUTOFF):
-            spec = specs[match]
-            if _is_restriction(spec) and spec.name not in params.given and not _is_default(spec, body[key]):
-                raise InvalidRequest(
-                    f'unknown field "{key[:_MAX_NAME_LENGTH]}": did you mean "{spec.key}"? Correct or remove it, '
-                    "because ignoring a restriction would allow more than you intend"
-                )
+        spec = _intended_field(_simplify(key[:_MAX_NAME_LENGTH]), specs)
+        if spec and _is_restriction(spec) and spec.name not in params.given and not _is_default(spec, body[key]):
+            raise InvalidRequest(
+                f'unknown field "{key[:_MAX_NAME_LENGTH]}": did you mean "{spec.key}"? Correct or remove it, '
+                "because ignoring a restriction would allow more than you intend"
+            )
+
+
+def _intended_field(name: str, specs: Mapping[str, Spec]) -> Spec | None:
+    """Return the field that a simplified name misspells, or abbreviates as in ``bound_sub``."""
+    from difflib import get_close_matches  # Few requests need it.
+
+    # Only the closest name counts: allow_uri_sans means allowed_uri_sans, although it resembles allow_ip_sans too.
+    matches = get_close_matches(name, specs, 1, _SIMILARITY_CUTOFF)
+    if not matches and name.startswith("bound"):
+        matches = [known for known in specs if known.startswith(name)]
+    return specs[matches[0]] if matches else None
 
 
 def _simplify(name: str) -> str:

@@ -81,6 +81,7 @@ class Field:
     names_policy: str = ""  # "acl" or "password", if the value names such policies, for advice about missing ones
     alias_of: str = ""  # the parameter for which the handler also accepts this one, so that policies cover both
     vault_check: Callable[[Any], str] | None = None  # why Vault rejects a raw value; see ``vault_types``
+    wrong_names: tuple[str, ...] = ()  # names that users try for this restriction; see ``misspellings``
 
 
 @old_members(better="is_overridden")

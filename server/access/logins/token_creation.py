@@ -34,9 +34,10 @@ Sudo: TypeAlias = Callable[[], bool]
 
 class CreateParams(Params):
     id: Annotated[str, Field("Custom token ID to use instead of a random one. Requires sudo.", sensitive=True)] = ""
-    policies: Annotated[
-        tuple[str, ...], Field("Policies of the token. Defaults to the policies of the calling token.", STRINGS)
-    ] = ()
+    policies: Annotated[tuple[str, ...], Field(
+        "Policies of the token. Defaults to the policies of the calling token.", STRINGS,
+        wrong_names=("policy", "token_policies"),  # as in the CLI's flag, and in the roles of auth methods
+    )] = ()  # fmt: skip
     meta: Annotated[dict[str, str], Field("Metadata that is shown with the token and in audit logs.", PAIRS)] = field(
         default_factory=dict
     )
