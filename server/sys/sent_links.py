@@ -11,6 +11,7 @@ from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.sent_links import UNOPENED, SentLink, SentLinks, find_link
 from ..access.requests.wrapping import WRAPPING_POLICY, Wrapping
+from ..access.tokens.entry import LOGIN
 from ..access.tokens.tokens import TokenStore
 from ..mounts.route_groups import RouteGroup
 
@@ -38,13 +39,13 @@ class SentLinkRoutes(RouteGroup):
     async def add_sent_link(self, req: CoreRequest, p: NewLink) -> dict[str, Any]:
         """Record a token from sys/wrapping/wrap as a one-time link that you send.
 
-        The server keeps your last 100 links, until a week after they expire. They belong to your entity, or to your
-        token if it has no entity.
+        The server keeps your last 100 links, until a week after they expire. They belong to your entity if your
+        token is from a login, and otherwise to the token.
         """
         if len(p.name) > _MAX_NAME_LENGTH:
             raise InvalidRequest(f"name must not be longer than {_MAX_NAME_LENGTH} characters")
         if not (sender := _sender(req)):
-            raise InvalidRequest("a batch token without an entity cannot record links: use a service token")
+            raise InvalidRequest("a batch token that is not from a login cannot record links: use a service token")
         token, _ = await self.wrapping.look_up(root_view(req), p.token)
         return await self._describe(req, await self.sent_links.add(root_view(req), sender, token, p.name))
 
@@ -84,5 +85,8 @@ class SentLinkRoutes(RouteGroup):
 
 
 def _sender(req: CoreRequest) -> str:
-    """Return the caller's entity ID, or else the hash of its token. A batch token has no hash."""
-    return req.caller.entity_id or req.caller.key
+    """Return the entity ID for a token from a login, or else the hash of the token. A batch token has no hash.
+
+    No policy guards these routes, so a child token that a user gives to an application must not get the user's links.
+    """
+    return req.caller.entity_id if LOGIN in req.caller.extensions else req.caller.key

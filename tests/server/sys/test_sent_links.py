@@ -71,6 +71,19 @@ async def test_links_belong_to_the_user_and_outlast_a_login(server):
     assert await listed(server, second) == [("wifi", "unopened")]
 
 
+async def test_a_child_token_has_only_its_own_links(server):
+    await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+    await server.policy("parent", 'path "auth/token/create" { capabilities = ["update"] }')
+    await server.call("update", "auth/userpass/users/ann", {"password": "secret", "token_policies": "parent"})
+    ann = (await server.call("update", "auth/userpass/login/ann", {"password": "secret"}, "")).auth["client_token"]
+    child = (await server.call("update", "auth/token/create", {"policies": "default"}, ann)).auth["client_token"]
+    info = await send(server, ann)
+    await send(server, child, "report")
+    assert await listed(server, child) == [("report", "unopened")]
+    with pytest.raises(NotFound):
+        await revoke(server, child, info)
+
+
 @pytest.mark.parametrize(
     ("op", "path", "as_parameter"),
     [
