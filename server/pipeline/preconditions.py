@@ -34,7 +34,8 @@ async def _can_be_read(req: CoreRequest, call: Call) -> bool:
     engine, reading = call.mount.engine, _reading_route(call)
     params, _ = engine.load(reading, call.captures, {})
     try:
-        return await route_method(engine, reading, reading.handler)(req, params) is not None
+        # As in Vault, the GitHub auth method returns an empty object for a missing mapping.
+        return await route_method(engine, reading, reading.handler)(req, params) not in (None, {})
     except NotFound:
         return False
 

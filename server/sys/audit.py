@@ -132,10 +132,12 @@ class AuditRoutes(RouteGroup):
             raise InvalidRequest("Could not find header in config")
         return Response(data={p.header: {"hmac": hashed}}, flat=True)
 
-    @update("config/auditing/request-headers/{header:some}", sudo=True)
+    @update("config/auditing/request-headers/{header:some}", sudo=True, checks_absence=True)
     async def audit_header(self, req: CoreRequest, p: HeaderParams) -> None:
         """Record a request header in audit entries."""
         headers = await self.audit.stored_headers(root_view(req))
+        if p.header in headers:
+            req.forbid_replacement()
         if len(headers) >= 100 or len(p.header) > 256:
             raise InvalidRequest("at most 100 headers can be recorded, with names of at most 256 characters")
         self.audit.set_headers(root_view(req), {**headers, p.header: p.hmac or p.header in _SECRET_HEADERS})

@@ -20,6 +20,8 @@ IGNORING_CASE = [
     ("auth/ldap/groups/NAME", {"policies": "a"}),
     ("sys/policies/acl/NAME", POLICY),
     ("sys/policy/NAME", POLICY),
+    ("auth/github/map/teams/NAME", {"value": "a"}),
+    ("sys/config/auditing/request-headers/NAME", {}),
     ("identity/entity", {"name": "NAME"}),
     ("identity/entity/name/NAME", {}),
     ("identity/persona", {"name": "NAME"}),
@@ -54,7 +56,7 @@ OBJECTS = [
 async def server():
     server = Server(SlowStore(), api_addr="https://caveau.example:8200")
     await server.start(("kv", "kv-v1", "kv-v2", "transit", "totp", "pki", "ssh", "database"))
-    for method in ("userpass", "approle", "ldap"):
+    for method in ("userpass", "approle", "ldap", "github"):
         await server.call("update", f"sys/auth/{method}", {"type": method})
     yield server
     await server.core.stop()
