@@ -15,6 +15,7 @@ _SCRAM_ROUNDS = 4096  # PostgreSQL's default
 _PLACEHOLDER = re.compile(r"\{\{\s*password\s*\}\}")
 _PASSWORD_CLAUSE = re.compile(rf"\b(?i:PASSWORD)\s*('*){_PLACEHOLDER.pattern}\1")
 _ROLE_COMMAND = re.compile(r"\b(?:CREATE|ALTER)\s+(?:ROLE|GROUP|USER(?!\s+MAPPING\b))\b", re.IGNORECASE)
+_CHOOSES_MD5 = re.compile(r"\bpassword_encryption\W+(?:TO\W+)?md5\b", re.IGNORECASE)
 _PROHIBITED = (
     stringprep.in_table_a1, stringprep.in_table_c21_c22, stringprep.in_table_c3, stringprep.in_table_c4,
     stringprep.in_table_c5, stringprep.in_table_c6, stringprep.in_table_c7, stringprep.in_table_c8,
@@ -26,8 +27,11 @@ def accepts_hash(statements: Sequence[str]) -> bool:
     """Return whether the statements use ``{{password}}`` only as the password of a role.
 
     Anywhere else, such as in a user mapping or a function's argument, a hash could be taken for the password itself.
+    Statements that choose MD5 for older clients need the password too, because PostgreSQL stores a hash unchanged.
     """
     for command in ";".join(statements).split(";"):
+        if _CHOOSES_MD5.search(command):
+            return False
         clauses = _PASSWORD_CLAUSE.findall(command) if _ROLE_COMMAND.search(command) else []
         if len(clauses) != len(_PLACEHOLDER.findall(command)):
             return False

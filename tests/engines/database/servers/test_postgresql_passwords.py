@@ -66,6 +66,8 @@ async def test_a_hash_matches_the_password_after_normalization(databases, passwo
         (CREATE, True),
         ("alter user {{name}} with encrypted password {{ password }}", True),
         ("DO $$ BEGIN EXECUTE 'ALTER ROLE \"{{name}}\" PASSWORD ''{{password}}'''; END $$", True),
+        ("SET LOCAL password_encryption = 'md5'; " + CREATE, False),
+        ("SET password_encryption TO 'scram-sha-256'; " + CREATE, True),
         ("CREATE USER MAPPING FOR {{name}} SERVER s OPTIONS (password '{{password}}')", False),
         (CREATE + "; INSERT INTO pool_users VALUES ('{{name}}', '{{password}}')", False),
     ],
