@@ -127,4 +127,4 @@ def test_a_mount_at_an_awkward_path_is_tuned_and_tuned_back(page, client):
         page.click("Save")
         page.wait_for_text("Saved.")
         assert client.sys.list_mounted_secrets_engines()["data"]["a#100%/"]["description"] == description
-    client.sys.disable_secrets_engine("a%23100%25")  # the other tests use the same server
+    client.sys.disable_secrets_engine("a#100%")  # the other tests use the same server

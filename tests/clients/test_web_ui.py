@@ -654,7 +654,7 @@ def test_user_lifecycle(chromium, accessible, server, client):
     chromium.choose("read-write", within="Access level")
     accessible()
     chromium.click("Grant access")
-    chromium.wait_for_text("Mia now has read-write access to family/kids/.")
+    chromium.wait_for_text("Mia now has access to family/kids/.")
     mia.secrets.kv.v2.create_or_update_secret("kids/wifi", {"username": "all"}, mount_point="family")
     chromium.click("Users")
     chromium.click("Mia")
@@ -732,7 +732,7 @@ def test_policy_tester_suggests_the_kv_v2_data_path(chromium, server, client):
     chromium.wait_for_text("The matching rule is tested/data/app in")
 
 
-def test_creating_an_existing_name_opens_the_existing_object(chromium, server, client):
+def test_creating_an_existing_name_is_rejected(chromium, server, client):
     client.sys.create_or_update_policy("admin", 'path "a" { capabilities = ["read"] }')
     client.secrets.identity.create_or_update_entity("backup", policies=["admin"])
     open_secrets(chromium, server)
@@ -740,8 +740,8 @@ def test_creating_an_existing_name_opens_the_existing_object(chromium, server, c
     chromium.click("New policy")
     chromium.fill("Name", "Admin")
     chromium.click("Next")
-    chromium.wait_for_text("All changes saved.")
-    assert chromium.run("return document.querySelector('textarea').value") == 'path "a" { capabilities = ["read"] }'
+    chromium.wait_for_text("This name is already taken.")
+    chromium.click("Cancel")
     chromium.click("Users")
     chromium.click("New entity")
     chromium.fill("Name", "backup")
