@@ -276,6 +276,11 @@ class Barrier:
         """Install a new encryption key as the active term, and return the term's number."""
         return (await self._update_keyring(lambda keyring: keyring.rotate(now))).active
 
+    async def wait_for_key_change(self) -> None:
+        """Wait until a change of the keyring has taken effect. Its commit is visible in the store before that."""
+        async with self._keyring_lock:
+            pass
+
     async def rekey(
         self,
         root_key: bytes,

@@ -18,6 +18,7 @@ from caveau.storage.barrier import (
 from caveau.storage.inmem import InmemStore
 from caveau.storage.keyring import MAX_OPERATIONS, RotationConfig
 from caveau.tests.storage.doubles import FailingStore
+from caveau.tests.support.waiting import eventually
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from hypothesis import given
 from hypothesis import strategies as st
@@ -38,6 +39,15 @@ async def barrier(store: InmemStore) -> Barrier:
     barrier = Barrier(store)
     await barrier.initialize(ROOT_KEY, NOW)
     return barrier
+
+
+async def test_a_caller_can_wait_until_a_rotation_has_taken_effect(barrier: Barrier) -> None:
+    async with barrier._keyring_lock:
+        rotation = asyncio.create_task(barrier.rotate(NOW))
+        await eventually(lambda: barrier._keyring_lock._waiters)
+    await barrier.wait_for_key_change()
+    assert barrier.keyring.active == 2
+    await rotation
 
 
 async def test_layout(barrier: Barrier) -> None:

@@ -156,6 +156,8 @@ class ServerSnapshots:
             if damaged_pages:
                 await Scrub(barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
             await barrier.health.heal()
+            if contents.damaged:  # The rows may have entries of a term that is committed, but not in use yet.
+                await barrier.wait_for_key_change()
         except BaseException:
             asyncio.get_running_loop().run_in_executor(None, rows.close)
             raise

@@ -27,6 +27,7 @@ from caveau.server.core import Core
 from caveau.server.seal.init import initialize
 from caveau.server.seal.shares import ShareConfig
 from caveau.server.seal.unseal import PendingJoin
+from caveau.storage import barrier as barrier_module
 from caveau.storage.entry_stream import decode_entries, encode_entries
 from caveau.storage.seal_keys import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.seals.group import SealGroup
@@ -35,6 +36,7 @@ from caveau.storage.sqlite import SqliteStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after
 from caveau.tests.server.overhttp import serving
+from caveau.tests.support.waiting import eventually
 
 from .snapshotting import KINDS, in_chunks, leftover_files, members, on_disk, put, restore, save, value
 
@@ -69,6 +71,22 @@ async def test_a_restore_during_a_snapshot_is_not_taken_for_damage(
     await put(server, "app", "under a key that the restore removes")
     run_after(monkeypatch, server.core.snapshots, "_open_rows", lambda: restore(server, earlier))
     await restore(server, await save(server))  # An incomplete snapshot would be rejected.
+
+
+async def test_a_change_of_the_keys_that_is_being_committed_is_not_taken_for_damage(
+    server: Server, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    barrier, snapshots = server.core.seal.barrier, []
+
+    async def start_snapshot() -> None:
+        snapshots.append(task := asyncio.create_task(server.core.snapshots.save()))
+        await eventually(lambda: task.done() or barrier._keyring_lock._waiters)
+
+    run_after(monkeypatch, barrier_module, "commit_and_verify", start_snapshot)
+    await barrier.rekey(bytes(32), rotate_at=server.core.clock.time())
+    meta, content = await snapshots[0]
+    assert [chunk async for chunk in content]
+    assert "incomplete" not in meta
 
 
 async def test_a_rotation_during_a_download_does_not_seal_it_with_a_key_that_it_lacks(server: Server) -> None:
