@@ -66,10 +66,11 @@ class Invocation:
         """Call ``show`` to print output that cannot be retrieved again, such as new keys, and return its exit code.
 
         If writing to standard output fails, for example on a full disk, the output goes to standard error and the exit
-        code is 1.
+        code is 1. If standard output is a file, other users lose their access to it.
         """
         with redirect_stdout(StringIO()) as buffer:
             code = show()
+        terminal.make_output_private()
         try:
             print(buffer.getvalue(), end="", flush=True)
         except OSError as e:

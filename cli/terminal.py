@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import io
 import os
+import stat
 import sys
 from typing import TextIO
 
@@ -47,6 +49,34 @@ def error(text: str) -> None:
 def warn(text: str) -> None:
     """Print ``text`` to standard error, in yellow on a terminal."""
     print(f"\033[33m{text}\033[0m" if supports_colour() else text, file=sys.stderr)
+
+
+def make_output_private() -> None:
+    """Take access away from other users if standard output is a regular file, which a shell creates with mode 644."""
+    status = _output_status()
+    if (
+        sys.platform == "win32"
+        or status is None
+        or not (stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IRWXO)
+    ):
+        return
+    try:
+        os.fchmod(sys.stdout.fileno(), stat.S_IMODE(status.st_mode) & ~stat.S_IRWXO)
+    except OSError as e:  # Some file systems have no modes. New keys must be printed anyway.
+        warn(f"Other users can read the output file, whose mode cannot be changed: {e.strerror}")
+
+
+def is_output_discarded() -> bool:
+    """Return whether standard output is the null device, which also replaces a closed one."""
+    status = _output_status()
+    return sys.platform != "win32" and status is not None and os.path.samestat(status, os.stat(os.devnull))
+
+
+def _output_status() -> os.stat_result | None:
+    try:
+        return os.fstat(sys.stdout.fileno())
+    except io.UnsupportedOperation:  # A program has replaced the stream.
+        return None
 
 
 def wrap(text: str, indent: str = "") -> str:

@@ -2,10 +2,8 @@
 
 from __future__ import annotations
 
-import io
 import os
 import shlex
-import stat
 import sys
 from typing import Any
 
@@ -86,23 +84,9 @@ def export(run: Invocation) -> int:
         raise CommandError(f"Cannot export {location.path('data')}: {error}", 1) from None
     if converted:
         terminal.warn(f"These values are not strings, and were exported as JSON text: {', '.join(sorted(converted))}")
-    _deny_others()
+    terminal.make_output_private()
     sys.stdout.buffer.write(text.encode())  # UTF-8 and LF, whatever the locale and the operating system
     return 0
-
-
-def _deny_others() -> None:
-    """Take access away from other users if standard output is a regular file, which a shell creates with mode 644."""
-    if sys.platform == "win32":
-        return
-    try:
-        mode = os.fstat(sys.stdout.fileno()).st_mode
-        if stat.S_ISREG(mode) and mode & stat.S_IRWXO:
-            os.fchmod(sys.stdout.fileno(), stat.S_IMODE(mode) & ~stat.S_IRWXO)
-    except PermissionError:
-        terminal.warn("Other users can read the output file, and you may not change its mode.")
-    except io.UnsupportedOperation:  # A program has replaced the stream.
-        pass
 
 
 def _read(

@@ -159,7 +159,8 @@ def _deliver_keys(run: Invocation, api: RekeyApi, status: dict[str, Any], result
     result["verification_required"] = False  # Scripts must not start a verification of their own.
     if api is ROTATE_API:
         result["verification_nonce"] = ""
-    if run.print_once(lambda: _show_keys(run, result)):
+    is_lost = terminal.is_output_discarded() and not result.get("backup")
+    if is_lost or run.print_once(lambda: _show_keys(run, result)):
         raise CommandError("The new keys are not valid, because printing them failed. Use -cancel, and start again.", 1)
     client = run.client.with_settings(retries=0)  # the server would reject a share that it has already counted
     try:
@@ -263,10 +264,13 @@ def _show_advice(run: Invocation, status: dict[str, Any], result: dict[str, Any]
     elif result.get("warnings"):
         lines += map(terminal.wrap, result["warnings"])
     else:
+        is_recovery = run.flags.get_string("target").lower() == "recovery"
+        occasion = (
+            "for generate-root, a rekey or a lockdown" if is_recovery else "whenever the server starts or is sealed"
+        )
         lines.append(terminal.wrap(
             f"The keys are now {shares} key shares with a key threshold of {threshold}. Store the shares safely "
-            f"in separate places: whenever the server starts or is sealed, {threshold} of them are needed. The old "
-            "shares are no longer valid."
+            f"in separate places: {occasion}, {threshold} of them are needed. The old shares are no longer valid."
         ))  # fmt: skip
     if result.get("backup"):
         lines += ["", terminal.wrap(

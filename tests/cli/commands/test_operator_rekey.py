@@ -9,7 +9,6 @@ import select
 import socket
 import socketserver
 import subprocess
-import sys
 import threading
 from urllib.parse import urlsplit
 
@@ -104,13 +103,23 @@ def test_a_lost_confirmation_is_reported_after_the_new_keys(caveau, owner):
     assert unseals(owner, printed_keys(result.out))
 
 
-def test_keys_that_cannot_be_printed_are_not_activated(caveau, owner, monkeypatch):
-    nonce = start(caveau)
-    with open("/dev/full", "w") as full, monkeypatch.context() as patch:
-        patch.setattr(sys, "stdout", full)
-        result = caveau("operator", "rekey", nonce, owner.key)
-    assert result.code == 1
+def run_into(path, caveau, *arguments):
+    with open(path, "w") as output, contextlib.redirect_stdout(output):
+        return caveau(*arguments)
+
+
+@pytest.mark.parametrize("device", ["/dev/full", "/dev/null"])
+def test_keys_that_cannot_be_printed_are_not_activated(caveau, owner, device):
+    assert run_into(device, caveau, "operator", "rekey", start(caveau), owner.key).code == 1
     assert unseals(owner, [owner.key])
+
+
+def test_other_users_cannot_read_the_file_that_receives_the_keys(caveau, owner, tmp_path):
+    (file := tmp_path / "keys").touch()
+    file.chmod(0o664)
+    assert run_into(file, caveau, "operator", "rekey", start(caveau), owner.key).code == 0
+    assert file.stat().st_mode & 0o777 == 0o660
+    assert unseals(owner, printed_keys(file.read_text()))
 
 
 def test_a_verification_that_the_holders_have_requested_is_left_to_them(caveau, owner):
@@ -134,6 +143,8 @@ def test_the_first_recovery_keys_are_valid_only_once_they_are_printed(caveau, mo
         with losing(server.address, b"keys_base64") as address:
             assert caveau(*create, address, "-init").code == 2
         assert caveau(*create, "-cancel").code == 0
-        [key] = printed_keys(caveau(*create, "-init", "-key-shares=1", "-key-threshold=1").out)
+        out = caveau(*create, "-init", "-key-shares=1", "-key-threshold=1").out
+        assert "for generate-root" in " ".join(out.split())
+        [key] = printed_keys(out)
         nonce = json.loads(caveau("operator", "generate-root", "-init", "-format=json").out)["nonce"]
         assert json.loads(caveau("operator", "generate-root", "-format=json", f"-nonce={nonce}", key).out)["complete"]
