@@ -10,7 +10,8 @@ export function RestoreEffects(): JSX.Element {
       </p>
       <p class="quiet">
         Machines that joined after the snapshot must join again, and removed ones are back. The files of{" "}
-        <code>caveau sync</code> stay, but offline copies do not, so save any newer values first.
+        <code>caveau sync</code> stay. A host deletes its offline copy of a secret that the snapshot lacks or denies it,
+        so save those values first.
       </p>
     </>
   );
