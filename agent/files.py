@@ -16,7 +16,7 @@ from .program.directories import open_directory
 from .template import TemplateError
 
 _DEFAULT_MODE = 0o644
-_NO_VALUE = b"<no value>"
+_MISSING_VALUE_TEXTS = b"<no value>", b"<nil>"  # The second is from printf, as in %!s(<nil>).
 
 
 def check_replacement(old: bytes, new: bytes) -> None:
@@ -24,7 +24,7 @@ def check_replacement(old: bytes, new: bytes) -> None:
 
     A first rendering may print one, as in Vault Agent, because the injector has no way to allow it.
     """
-    if old and _NO_VALUE in new and _NO_VALUE not in old:
+    if old and any(text in new and text not in old for text in _MISSING_VALUE_TEXTS):
         raise TemplateError(
             "the template now prints a missing value, so its previous result is kept. Add the field to the secret "
             'with "caveau kv patch", or correct the template'

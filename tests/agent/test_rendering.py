@@ -99,9 +99,10 @@ def test_the_agent_exits_immediately_with_error_on_missing_key(caveau: Server, h
         assert agent.exit_codes.get(timeout=60) == 1  # 12 attempts would take minutes
 
 
-def test_a_missing_value_never_replaces_a_working_one(caveau: Server, home: Home, caplog) -> None:
+@pytest.mark.parametrize("contents", [PASSWORD, PASSWORD.replace(".Data.data", 'printf "%s" .Data.data')])
+def test_a_missing_value_never_replaces_a_working_one(caveau: Server, home: Home, caplog, contents) -> None:
     caveau.seed({"secret/app": {"password": "working"}})
-    template = f'contents = {json.dumps(PASSWORD)}\ndestination = "$HOME/app"\ncommand = "echo >>$HOME/runs"'
+    template = f'contents = {json.dumps(contents)}\ndestination = "$HOME/app"\ncommand = "echo >>$HOME/runs"'
     with home.agent(make_config(caveau, home, template)):
         until(lambda: home.read("runs"))
         caveau.seed({"secret/app": {"user": "shop"}})
