@@ -38,7 +38,7 @@ _MIN_HEALING_INTERVAL_SECONDS = 2.0
 
 
 def _resumption_hint(error: BaseException) -> str:
-    """Return when the node resumes after an error, or an empty string if the error means that the disk is unreliable."""
+    """Return when the node resumes after an error, or an empty string if it means that the disk is unreliable."""
     if is_shortage(error):
         return _SHORTAGE_HINT
     if is_read_only(error):
