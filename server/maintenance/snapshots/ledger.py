@@ -56,6 +56,8 @@ class FileLedger(StoredRecord):
     """Completes ``destination``: see ``Place.endpoint``."""
     before_disk: tuple[str, ...] = later_field((), ignorable=True)
     """The files that were known when ``mount_point`` was noted. The disk may hide them."""
+    revived_at: float = later_field(0.0, ignorable=True)
+    """When a restore may have brought the deleted schedule back. Its earlier files are kept as if they were new."""
     pruned_latest: tuple[int, ...] = later_field((), ignorable=True)
     """The times of the latest snapshots after ``pruned_until`` that the schedule has deleted."""
 

@@ -146,8 +146,9 @@ class Retention:
         ledger = old = self.of(schedule.name)  # the owner may have dismissed a problem meanwhile
         if not is_same:  # the names stay, because the owner may have moved the files there
             ledger = FileLedger(
-                files=old.files, reports_foreign=True, restored_at=old.restored_at, unconfirmed=old.unconfirmed
-            )
+                files=old.files, reports_foreign=True, restored_at=old.restored_at, revived_at=old.revived_at,
+                unconfirmed=old.unconfirmed,
+            )  # fmt: skip
             if has_same_disk:
                 ledger = replace(ledger, mount_point=old.mount_point, before_disk=old.before_disk)
         ledger = replace(ledger, destination=destination.url(schedule.file_prefix), endpoint=place.endpoint)
@@ -260,12 +261,13 @@ class Retention:
             return []
         complete = [name for name in confirmed if not name.endswith(INCOMPLETE_SUFFIX)]
         now, restored_at = self._clock.time(), self.of(schedule.name).restored_at
+        revived_at = self.of(schedule.name).revived_at if self.of(schedule.name).revived_at <= now else 0.0
         # A file from the second of the restore is usually the first one after it.
         undone = [name for name in complete if time_in_name(name) < int(restored_at)]
 
         def is_waiting(name: str) -> bool:
             # The last copy of the undone writes is already old if the schedule was failing before the restore.
-            time = restored_at if name in undone[-1:] else time_in_name(name)
+            time = restored_at if name in undone[-1:] else max(time_in_name(name), revived_at)
             is_recent = now - schedule.retain * schedule.interval < time <= now
             return is_recent and (time <= restored_at or name.endswith(LATEST_SUFFIX))
 

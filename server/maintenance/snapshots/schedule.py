@@ -127,8 +127,7 @@ class Schedules:
             snapshot_time = datetime.fromisoformat(meta["time"]).timestamp()
         entries = {}
         for name, ledger in self.retention.ledgers.items():
-            # The snapshot may bring a deleted schedule back, which must not prune what the owner has kept since.
-            restored = ledger.voided(now) if name in self.retention.deleted else ledger
+            restored = replace(ledger, revived_at=now) if name in self.retention.deleted else ledger
             entries[ledger_key(name)] = restored.after_restore(snapshot_time, now).dump()
             entries[STATUS_PREFIX + name] = statuses.get(name, Status(keys=UNKNOWN_KEYS)).after_restore(now).dump()
         return entries

@@ -12,6 +12,8 @@ from caveau.framework.errors import (
 )
 from caveau.server.access.requests.quotas import LeaseCount
 from caveau.storage.prefix import PrefixView
+from caveau.tests.server.damaging import damage
+from caveau.tests.server.leaking import lock_down
 
 
 @pytest.fixture
@@ -100,3 +102,19 @@ async def test_an_engine_learns_what_any_pki_mount_has_revoked(server, system):
     await server.call("update", "ca/issuer/default/revoke")
     assert await system.is_chain_revoked([der])
     assert not system.signs_listener()
+
+
+async def test_an_engine_learns_of_a_lockdown_even_if_its_record_is_damaged(server, system):
+    assert await system.last_lockdown() == ""
+    await lock_down(server)
+    system = server.tenant.router["kv-v1/"].engine.system
+    assert await system.last_lockdown()
+    await damage(server, "core/lockdown-time")
+    assert await system.last_lockdown()
+
+
+async def test_an_engine_learns_whether_a_password_follows_a_policy(server, system):
+    await server.call("update", "sys/policies/password/pin", {"policy": 'length = 4 rule "charset" { charset = "12" }'})
+    assert await system.follows_password_policy("pin", "1221")
+    assert not await system.follows_password_policy("pin", "1234")
+    assert await system.follows_password_policy("missing", "1234")

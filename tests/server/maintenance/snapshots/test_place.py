@@ -117,7 +117,7 @@ async def test_a_restore_keeps_a_raised_retain_under_another_spelling(server, af
     assert (await server.call("read", f"{PATH}/config/daily")).data["retain"] == 5
 
 
-async def test_a_schedule_that_a_restore_brings_back_leaves_the_earlier_files(server, after):
+async def test_a_schedule_that_a_restore_brings_back_waits_before_it_prunes(server, after):
     snapshot = await save(server)
     await configure(server, retain=5, keep_latest=False)
     for _ in range(3):
@@ -125,9 +125,8 @@ async def test_a_schedule_that_a_restore_brings_back_leaves_the_earlier_files(se
     await server.call("delete", f"{PATH}/config/daily")
     await after(9 * DAY)
     await restore(server, snapshot)
-    for _ in range(4):
-        remaining = await after(DAY)
-    assert remaining[: -(await server.call("read", f"{PATH}/config/daily")).data["retain"]] == kept
+    assert {*kept} < {*await after(2 * DAY - 1)}
+    assert not {*kept} & {*await after(DAY)}
     assert not server.core.problems.of_kind("snapshots_kept")
 
 
