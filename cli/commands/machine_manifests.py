@@ -19,8 +19,8 @@ SERVER_ADDRESS = Flag(
 UNIQUE_NAMES = Flag(
     "unique-names",
     "bool",
-    "Name each Secret caveau.MACHINE.PATH, so that it replaces no other. This is the default. For a machine that was "
-    "added before 0.11.0, you must set this flag to true or false.",
+    "Name each Secret caveau.MACHINE.PATH, so that it replaces no other. This is the default, except for a machine "
+    "that was added before 0.11.0.",
 )
 
 
@@ -37,7 +37,7 @@ def print_manifests(run: Invocation, machine_path: str, mount: dict[str, str]) -
     with run.on_error(f'Error creating the manifests (to try again, run "{command}")'):
         body = mount | {"address": address, "ca_cert": ca_pem} | naming
         data = extract_data(run, run.echoing_client.write(f"{machine_path}/manifests", body))
-    if not (naming or data.get("unique_names")):  # a server before 0.11.0
+    if not (naming or data.get("unique_names")):
         terminal.warn(
             "WARNING: These manifests erase the contents of any existing Secret with the same name, and can replace "
             f"those of another machine. Unless pods already use these names, run: {command} -unique-names"

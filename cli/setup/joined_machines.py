@@ -32,7 +32,10 @@ def tasks(client: Client) -> list[str]:
     hosts = _format(machine["name"] for machine in machines if not machine["service_account"])
     accounts = _format(machine["name"] for machine in machines if machine["service_account"])
     steps = [f"These machines must join again: {hosts}. {_REMEDY}"] if hosts else []
-    reapply = f'Apply the output of "caveau machine manifests NAME" again for: {accounts}.'
+    reapply = (
+        f'Apply the output of "caveau machine manifests NAME" again for: {accounts}. If you have applied them with '
+        "-unique-names, add that flag."
+    )
     return steps + ([reapply] if accounts else [])
 
 

@@ -16,19 +16,15 @@ from .machine_lookup import MachineGroup, MachineParams
 from .machine_overlaps import other_audience_warnings
 
 _MAX_FOLDER_SECRETS: Final = 200
-_UNKNOWN_NAMES: Final = (
-    "the server has no record of the names of this machine's Secrets: pass -unique-names (unique_names=true in the "
-    "API), or -unique-names=false if its pods use names that do not start with caveau."
-)
 
 
 class ManifestParams(MachineParams):
     address: Annotated[str, Field("URL at which pods reach the server. Defaults to the public address.")] = ""
     ca_cert: Annotated[str, Field("CA of that URL, in PEM. Defaults to the server's own, unless it has a proxy.")] = ""
     unique_names: Annotated[bool, Field(
-        "Name each object caveau.MACHINE.PATH, so that it replaces no other. This is the default. For a machine that "
-        "was added before 0.11.0, the field is required."
-    )] = True  # fmt: skip
+        "Name each object caveau.MACHINE.PATH, so that it replaces no other. This is the default, except for a machine "
+        "that was added before 0.11.0."
+    )] = False  # fmt: skip
 
 
 class ManifestRoutes(MachineGroup):
@@ -42,9 +38,6 @@ class ManifestRoutes(MachineGroup):
         machine, subrequests = await self._named(req, p), Subrequests(req)
         if not (machine.service_account and machine.entity):
             raise InvalidRequest("this machine was not added with a service account")
-        if not (machine.has_unique_names or "unique_names" in p.given):
-            # Either guess does harm: short names erase other Secrets, and pods may not know the unique ones.
-            raise InvalidRequest(_UNKNOWN_NAMES)
         paths, warnings = set[str](), list[str]()
         for path in (await subrequests.send("read", f"sys/grants/entity/id/{machine.entity.id}")).data["grants"]:
             if path.endswith("/"):
@@ -63,7 +56,8 @@ class ManifestRoutes(MachineGroup):
         ca_pem = p.ca_cert or (own_ca.chain.decode() if own_ca.marker else "")
         server = service_accounts.connection(address, ca_pem, req.namespace.path)
         auth_path = machine.mount.entry.path
-        prefix = service_accounts.unique_prefix(machine.name, auth_path, req.namespace.path) if p.unique_names else ""
+        is_unique = p.unique_names if "unique_names" in p.given else machine.has_unique_names
+        prefix = service_accounts.unique_prefix(machine.name, auth_path, req.namespace.path) if is_unique else ""
         data, omitted = await asyncio.to_thread(
             service_accounts.manifests, machine.name, auth_path, machine.service_account, server, secrets, prefix
         )

@@ -44,11 +44,9 @@ async def add_with_short_names(server, *paths, name="web", account="shop/web"):
     await server.call("update", f"identity/entity-alias/id/{alias['id']}", {"custom_metadata": {}})
 
 
-async def test_an_existing_machine_gets_only_the_names_that_are_requested(server):
+async def test_an_existing_machine_keeps_its_names_unless_unique_ones_are_requested(server):
     await add_with_short_names(server, "kv/db")
-    with pytest.raises(InvalidRequest, match="-unique-names=false"):
-        await server.call("update", f"{WEB}/manifests")
-    for fields, name in ({"unique_names": False}, "db"), ({"unique_names": True}, "caveau.web.db"):
+    for fields, name in ({}, "db"), ({"unique_names": True}, "caveau.web.db"):
         assert (await server.call("update", f"{WEB}/manifests", fields)).data["secrets"] == {"kv/db": name}
 
 
