@@ -2,35 +2,18 @@
 
 from __future__ import annotations
 
-import re
+from ..framework.formats.durations import parse_nanoseconds
 
 NANOSECOND, MICROSECOND, MILLISECOND, SECOND = 1, 1_000, 1_000_000, 1_000_000_000
 MINUTE, HOUR = 60 * SECOND, 3600 * SECOND
 
-_UNITS = {"ns": NANOSECOND, "us": MICROSECOND, "µs": MICROSECOND, "μs": MICROSECOND,
-          "ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": HOUR, "d": 24 * HOUR}  # fmt: skip
-_MAX_LENGTH = 100  # in characters
-_PART = re.compile(r"([0-9]+)(?:\.([0-9]*))?(ns|us|µs|μs|ms|s|m|h|d)")
-
 
 def parse(text: str) -> int:
-    """Parse a duration into nanoseconds. A plain number means seconds. Raises ValueError if it is invalid."""
-    if len(text) > _MAX_LENGTH:
-        raise ValueError(f'time: invalid duration "{text[:_MAX_LENGTH]}..."')
-    sign, rest = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
-    if rest.isascii() and rest.isdigit():
-        return sign * int(rest) * SECOND
-    total = position = 0
-    while position < len(rest):
-        part = _PART.match(rest, position)
-        if part is None:
-            break
-        whole, fraction, unit = part.group(1), part.group(2) or "", _UNITS[part.group(3)]
-        total += int(whole) * unit + int(fraction or "0") * unit // 10 ** len(fraction)
-        position = part.end()
-    if not rest or position < len(rest):
-        raise ValueError(f'time: invalid duration "{text}"')
-    return sign * total
+    """Parse a duration into nanoseconds. Raises ValueError, with the message of Vault's CLI, if it is invalid."""
+    try:
+        return parse_nanoseconds(text)
+    except ValueError:
+        raise ValueError(f'time: invalid duration "{text[:100]}"') from None
 
 
 def to_seconds(nanoseconds: int) -> int:

@@ -109,6 +109,8 @@ def duration_problem(raw: Any) -> str:
     text = str(raw)
     if isinstance(raw, float) or (_BARE_NUMBER.fullmatch(text) and not _WHOLE_NUMBER.fullmatch(text)):
         return "must be whole seconds or have a unit, and not be a float"
+    if "d" in text and not _WHOLE_NUMBER.fullmatch(text.strip().removesuffix("d")):
+        return "must not combine days with a fraction or another unit"
     return padding_problem(raw)
 
 

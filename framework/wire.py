@@ -12,6 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from .clock import parse_rfc3339
+from .formats.durations import SECOND, parse_nanoseconds
 from .formats.jsontext import dumps, loads
 from .records import record_class
 
@@ -31,11 +32,8 @@ class Wire:
     is_duration: bool = False  # whether it is a duration, although its schema does not say so
 
 
-_GO_UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "μs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_GO_PART = re.compile(r"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|µs|μs|ms|s|m|h)")
 _AMBIGUOUS_NUMBER = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20}0|(\.[0-9]{1,20})?[eE][-+]?[0-9]{1,2})")
 _MAX_SECONDS = (2**63 - 1) // 10**9  # Go's time.Duration, about 292 years
-_MAX_DURATION_LENGTH = 1000
 _INT64 = 2**63
 
 
@@ -47,10 +45,12 @@ def parse_duration(raw: Any) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise ValueError(f'expected a duration such as 30 or "1h", got {type_name(raw)}')
     raw = _as_written_in_yaml(raw)
-    seconds = _parse_duration_text(raw.strip()) if isinstance(raw, str) else raw
-    if not abs(seconds) <= _MAX_SECONDS:
+    if isinstance(raw, str) and not raw.strip():  # "not set"
+        return 0.0
+    amount, per_second = (parse_nanoseconds(raw), SECOND) if isinstance(raw, str) else (raw, 1)
+    if not abs(amount) <= _MAX_SECONDS * per_second:
         raise ValueError("duration is out of range: at most 292 years")
-    return float(seconds)
+    return float(amount / per_second)
 
 
 def whole_seconds(seconds: float) -> int:
@@ -69,28 +69,6 @@ def format_duration(seconds: int) -> str:
     hours, minutes = divmod(minutes, 60)
     text = f"{hours}h{minutes}m{rest}s" if hours else f"{minutes}m{rest}s" if minutes else f"{rest}s"
     return f"-{text}" if seconds < 0 else text
-
-
-def _parse_duration_text(text: str) -> float:
-    """Parse a duration such as ``90``, ``7d`` or ``1h30m`` into seconds. It may have a sign, and empty text is 0.
-    Raises ValueError if it is invalid.
-    """
-    if not text:
-        return 0.0
-    if len(text) > _MAX_DURATION_LENGTH:
-        raise ValueError(f"invalid duration: it has more than {_MAX_DURATION_LENGTH} characters")
-    body, sign = (text[1:], -1.0) if text[0] == "-" else (text.removeprefix("+"), 1.0)
-    if body.isascii() and body.isdigit():
-        return sign * float(body)
-    if body.endswith("d") and body[:-1].isascii() and body[:-1].isdigit():
-        return sign * float(body[:-1]) * 86400
-    total, end = 0.0, 0
-    while part := _GO_PART.match(body, end):  # to search for the next one would take quadratic time
-        total += float(part[1]) * _GO_UNITS[part[2]]
-        end = part.end()
-    if not end or end != len(body):
-        raise ValueError(f'invalid duration {text[:64]!r}: use seconds or a form such as "1h30m"')
-    return sign * total
 
 
 def _parse_seconds(raw: Any) -> int:
@@ -227,16 +205,19 @@ def _parse_comma_strings(raw: Any) -> list[str]:
 def _parse_restrictions(raw: Any) -> list[str]:
     """Parse a list of restrictions. Rejects one with only empty items, which would silently allow everything."""
     items = _parse_comma_strings(raw)
-    if not items and raw not in ("", []):
+    if not items and raw not in ("", [], {}):
         raise ValueError("it has only empty items, and an empty list allows everything; send [] if that is intended")
     return items
 
 
 def _parse_strings(raw: Any) -> list[str]:
-    """Parse a list of strings. A single string becomes one item, even if it contains commas."""
+    """Parse a list of strings. A single string becomes one item, even if it contains commas.
+
+    PHP and Lua do not distinguish an empty list from an empty map, so clients send either.
+    """
     if isinstance(raw, list):
         return [_parse_string(item) for item in raw]
-    return [_parse_string(raw)] if raw != "" else []
+    return [_parse_string(raw)] if raw not in ("", {}) else []
 
 
 def _parse_comma_ints(raw: Any) -> list[int]:
@@ -245,7 +226,7 @@ def _parse_comma_ints(raw: Any) -> list[int]:
         return [_parse_int(item) for item in raw]
     if isinstance(raw, str):
         return [_parse_int(item) for item in raw.split(",") if item.strip()]
-    return [_parse_int(raw)]
+    return [_parse_int(raw)] if raw != {} else []
 
 
 _JSON_MAP = re.compile(r"\s*(\[\s*)?\{")  # the beginning of a JSON object, or of a list of them
@@ -296,6 +277,8 @@ def _parse_list(raw: Any) -> list[Any]:
             raise ValueError("expected a list, got text that is not a JSON array") from error
     if isinstance(raw, list):
         return raw
+    if raw == {}:
+        return []
     if isinstance(raw, dict):
         raise ValueError(f"expected a list, got {type_name(raw)}")
     return [raw]

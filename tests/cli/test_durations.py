@@ -3,6 +3,7 @@ from __future__ import annotations
 import pytest
 from caveau.cli import durations
 from caveau.cli.durations import SECOND
+from caveau.framework.wire import parse_duration
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -10,7 +11,7 @@ from hypothesis import strategies as st
 @pytest.mark.parametrize(
     ("text", "nanoseconds"),
     [("60", 60 * SECOND), ("1m30s", 90 * SECOND), ("1.5h", 5400 * SECOND), ("250ms", SECOND // 4), ("-1", -SECOND),
-     ("0", 0), ("1d", 86400 * SECOND), (".5s", None), ("", None), ("5", 5 * SECOND), ("1h x", None), ("s", None),
+     ("0", 0), ("1d", 86400 * SECOND), (".5s", SECOND // 2), ("", None), ("5", 5 * SECOND), ("1h x", None), ("s", None),
      ("-", None), ("٣s", None)],
 )  # fmt: skip
 def test_parse(text: str, nanoseconds: int | None) -> None:
@@ -48,3 +49,11 @@ def test_durations_survive_being_written_and_read(nanoseconds: int) -> None:
 def test_a_number_that_is_too_long_is_an_invalid_duration(unit: str) -> None:
     with pytest.raises(ValueError, match='invalid duration "999'):
         durations.parse("9" * 5000 + unit)
+
+
+@pytest.mark.parametrize(
+    ("text", "seconds"),
+    [("1d12h", 129600), (".5h", 1800), ("1.5d", 129600), ("1.h", 3600), (" 5s ", 5), ("+2d", 172800)],
+)
+def test_flags_and_the_api_accept_the_same_texts(text: str, seconds: int) -> None:
+    assert durations.parse(text) / SECOND == parse_duration(text) == seconds

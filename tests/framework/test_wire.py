@@ -69,7 +69,7 @@ def test_durations(raw, seconds):
 
 @pytest.mark.parametrize(
     "raw", ["x", "1x", "1h x", "h", "--1s", "1 h", "1.2.3s", "١s", True, None, [], {}, "293y", 10**400, float("nan"),
-            float("inf"), "9300000000", "9" * 500, "1e99", "1.5d", "3000000h",
+            float("inf"), "9300000000", "9" * 500, "1e99", ".d", "3000000h",
             "1" * 1_000_000 + "x"]
 )  # fmt: skip
 def test_invalid_durations_are_rejected(raw):
@@ -124,13 +124,13 @@ def test_values(name, raw, value):
         ("INT", "x"), ("INT", "1.5"), ("INT", 1.5), ("INT", 2**63), ("INT", str(2**64)), ("INT", []), ("INT", "١"),
         ("INT", "1_0"), ("INT", None),
         ("BOOL", "yes"), ("BOOL", []), ("BOOL", None),
-        ("COMMA_STRINGS", [[]]), ("COMMA_STRINGS", {}), ("STRINGS", [{}]),
-        ("LIMITS", ","), ("LIMITS", " "), ("LIMITS", [""]), ("LIMITS", {}),
-        ("COMMA_INTS", "1,x"), ("COMMA_INTS", [1.5]), ("COMMA_INTS", {}),
+        ("COMMA_STRINGS", [[]]), ("STRINGS", [{}]),
+        ("LIMITS", ","), ("LIMITS", " "), ("LIMITS", [""]),
+        ("COMMA_INTS", "1,x"), ("COMMA_INTS", [1.5]),
         ("MAP", [{}, 1]), ("PAIRS", [{"a": 1}, "b=c"]),
         ("MAP", "x"), ("MAP", None), ("MAP", "{}"), ("OBJECT", "{x"), ("OBJECT", "[]"),
         ("PAIRS", "x"), ("PAIRS", ["=x"]), ("PAIRS", "{"), ("PAIRS", '{"a": []}'), ("PAIRS", 5),
-        ("LIST", {}), ("LIST", "[x"),
+        ("LIST", "[x"),
     ],
 )  # fmt: skip
 def test_invalid_values_are_rejected(name, raw):
@@ -148,3 +148,11 @@ def test_an_error_does_not_quote_nested_values():
     with pytest.raises(ValueError, match=r".") as error:
         parse_bool({"password": "hunter2"})
     assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize("kind", [each for each in vars(wire).values() if isinstance(each, wire.Wire)
+                                  and each.schema.get("type") == "array"], ids=lambda kind: kind.name)  # fmt: skip
+def test_only_an_empty_map_counts_as_a_list(kind):
+    assert kind.parse({}) == []
+    with pytest.raises(ValueError, match="expected"):
+        kind.parse({"a": "b"})
