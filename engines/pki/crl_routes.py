@@ -20,6 +20,10 @@ from .crl_store import DEFAULTS, DELTA, SETTINGS, WHOLE, CannotSign, CrlStore, c
 from .fields import PathIssuer
 
 _DER, _PEM = "application/pkix-crl", "application/x-pem-file"
+_ENTERPRISE_SETTINGS = dict.fromkeys(
+    ("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"), False
+)
+"""Vault's community edition returns these too, and clients with typed responses expect them."""
 
 
 class CrlFields(Params):
@@ -123,17 +127,17 @@ class CrlRoutes(CrlStore):
     @read("config/crl")
     async def read_crl_settings(self, req: Request, p: NoParams) -> dict[str, Any]:
         """Show the settings for CRLs."""
-        return await self.crl_settings(req.storage)
+        return await self.crl_settings(req.storage) | _ENTERPRISE_SETTINGS
 
     @update("config/crl")
     async def write_crl_settings(self, req: Request, p: CrlFields) -> dict[str, Any]:
         """Update the CRL settings. Omitted settings keep their values."""
         settings = {**await self.crl_settings(req.storage), **{name: getattr(p, name) for name in p.given}}
         _validate_settings(settings)
-        for name in ("unified_crl", "unified_crl_on_existing_paths", "cross_cluster_revocation"):
+        for name in _ENTERPRISE_SETTINGS:
             vault_would_reject(f"{name} needs Vault Enterprise", when=req.data.get(name) in (True, "true"))
         req.storage.put(SETTINGS, orjson.dumps({name: settings[name] for name in DEFAULTS}))
-        return settings
+        return settings | _ENTERPRISE_SETTINGS
 
     async def _rebuild_crls(self, storage: ReadView, kind: str) -> None:
         """Rebuild every CRL (``kind`` is ``WHOLE`` or ``DELTA``) that an issuer can sign."""

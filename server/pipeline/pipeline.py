@@ -42,6 +42,7 @@ from ...storage.store import Transaction
 from ...storage.transaction import begin_revocation
 from ..access.policy import Decision
 from ..access.requests.control_group import NeedsApproval
+from ..access.requests.envelope import is_empty
 from ..access.requests.privileged import root_view
 from ..access.requests.quota_enforcement import forbid_revocation_quota, revocation_quota_owner
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
@@ -161,7 +162,8 @@ class Pipeline:
         namespaces.in_progress.begin(tenant.namespace.id)
         try:
             response = await self._route(tenant, request)
-            if namespace_ignored and request.op in WRITES:
+            # A warning would turn Vault's 204 into 200, which only a client that has asked for advice expects.
+            if namespace_ignored and request.op in WRITES and (wants_advice(request.headers) or not is_empty(response)):
                 response.warnings = [_NAMESPACE_IGNORED_WARNING, *response.warnings]
             return response
         finally:

@@ -106,10 +106,9 @@ VAULT = (
         theirs="403",
     ),
     Intended(
-        "Caveau omits the CRL and tidy settings that have an effect only in Vault Enterprise. Vault returns these "
-        "settings.",
-        request=r".*\$pki/(config/crl|config/auto-tidy|tidy-status|tidy-cancel).*",
-        aspect=r"keys data\.(cross_cluster_revocation|unified_crl\w*|revocation_queue_deleted_count"
+        "Caveau omits the tidy settings that have an effect only in Vault Enterprise. Vault returns these settings.",
+        request=r".*\$pki/(config/auto-tidy|tidy-status|tidy-cancel).*",
+        aspect=r"keys data\.(revocation_queue_deleted_count"
         r"|(cross_revoked_cert|cert_metadata|cmpv2_nonce)_\w+|tidy_(cert_metadata|cmpv2_nonce_store))",
         ours="absent",
     ),

@@ -40,8 +40,9 @@ _ALIASES: Final = {
 }
 """Logger names of earlier releases, which operators' scripts may still use, and the modules that replaced them."""
 _IMPORTED_ON_FIRST_USE: Final = (
-    "audit.file", "events", "identity", "identity.oidc.roles", "integrity.repair", "snapshots.local_directories",
-    "snapshots.own", "snapshots.server_snapshots", "sys.internal", "webhooks", "webhooks.delivery",
+    "audit", "audit.file", "events", "identity", "identity.oidc.roles", "integrity.repair",
+    "snapshots.local_directories", "snapshots.own", "snapshots.server_snapshots", "sys.internal", "webhooks",
+    "webhooks.delivery",
 )  # fmt: skip
 """The server's loggers whose levels can be set before their modules have created them."""
 

@@ -355,3 +355,9 @@ async def test_revoke_with_key_validates_only_the_key_of_the_certificate(ca, leg
         await ca.post("revoke-with-key", certificate=legacy_ca(8, RSA.public_key()), private_key=text)
     with pytest.raises(InvalidRequest, match="RSA parameters are inconsistent"):
         await ca.post("revoke-with-key", certificate=legacy_ca(9, key.public_key()), private_key=text)
+
+
+async def test_the_settings_of_vault_enterprise_are_returned_as_off(ca):
+    for settings in (await ca.post("config/crl", unified_crl=True), await ca.get("config/crl")):
+        for name in ("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"):
+            assert settings[name] is False

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 
 import orjson
 import pytest
@@ -78,7 +79,10 @@ async def test_without_namespaces_the_header_has_no_effect(server):
     await server.call("update", "kv/app", {"i": "root"})
     for header in ("a/", "a/b/"):
         assert await read_owner(server, "kv/app", namespace=header) == "root"
-        assert "VAULT_NAMESPACE" in (await server.call("update", "kv/app", {"i": "root"}, namespace=header)).warnings[0]
+        write = partial(server.call, "update", "kv/app", {"i": "root"}, namespace=header)
+        assert not (await write(headers={})).warnings  # They would turn the status 204 into 200.
+        assert "VAULT_NAMESPACE" in (await write(headers={"X-Caveau-Advice": "true"})).warnings[0]
+        assert "VAULT_NAMESPACE" in (await server.call("update", "sys/tools/random", namespace=header)).warnings[0]
         # These requests manage namespaces, so the header does matter.
         for op, path in (("update", "sys/namespaces/c"), ("list", "sys/namespaces/")):
             with pytest.raises(NotFound, match="namespace not found"):

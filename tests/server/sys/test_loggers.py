@@ -141,3 +141,10 @@ async def test_a_slow_monitor_is_disconnected():
     with pytest.raises(StopAsyncIteration):
         await anext(lines)
     assert watcher not in logging.getLogger().handlers
+
+
+async def test_the_logger_audit_covers_all_audit_devices(server):
+    await server.call("update", "sys/loggers/audit", {"level": "debug"})
+    assert await levels(server, "sys/loggers/audit") == {"audit": "debug"}
+    listed = await levels(server)
+    assert (listed["audit"], listed["audit.file"], listed["core"]) == ("debug", "debug", "info")
