@@ -196,6 +196,14 @@ class CredentialRevoker:
         self._session_revocations.forget_batch_expiry(root_view(req), entity)
         return list(r.missed.values())
 
+    async def revoke_for_merged_entity(self, req: CoreRequest, entity: Entity) -> None:
+        """Revoke what a merge does not carry over. For a disabled entity, that is everything, as in an offboarding."""
+        await self.revoke(req, Event.MERGED, entity)
+        if entity.disabled:  # Its tokens, approvals and webhooks are only suspended, and would work for the target.
+            scopes = [Scope(entity, ALL_MOUNTS)]
+            r = Revocation(self._identity.view(req), entity, None, req, scopes=scopes, is_reported=False)
+            await self._apply(Event.OFFBOARDED, r)
+
     async def revoke_for_deleted_account(self, req: CoreRequest, entities: Sequence[Entity], name: str) -> list[str]:
         """Revoke what the login ``name`` of the request's auth mount has obtained, except the caller's session.
 

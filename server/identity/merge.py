@@ -41,8 +41,9 @@ class MergeRoutes(RouteGroup):
         """Merge entities into a target entity, which receives their aliases and groups and keeps its own policies and
         metadata.
 
-        Tokens of the merged entities then belong to the target. If two entities have an alias on the same mount, you
-        must choose which alias to keep, and can only merge two entities per request.
+        Tokens of the merged entities then belong to the target, except that those of a disabled entity are revoked. If
+        two entities have an alias on the same mount, you must choose which alias to keep, and can only merge two
+        entities per request.
         """
         identity, view, mounts = self.identity, self.identity.view(req), AliasFormatter(self.router)
         if not p.to_entity_id:
@@ -85,7 +86,7 @@ class MergeRoutes(RouteGroup):
         await self.requirements.merge_factors(req, sources, target, drop_ids)
         await self.requirements.save_entity(req, merged, target)
         for source in sources:
-            await self.revoker.revoke(req, Event.MERGED, source)
+            await self.revoker.revoke_for_merged_entity(req, source)
             merged = await identity.merge(view, merged, source, [a for a in source.aliases if a.id not in drop_ids])
         return None
 

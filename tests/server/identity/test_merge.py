@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 
 
 async def merge(server, into, *others, **params):
@@ -85,3 +85,28 @@ async def test_invalid_merges_are_rejected(server, data, match):
     filled = {k: [i.format(ann=ann) for i in v] if isinstance(v, list) else v.format(ann=ann) for k, v in data.items()}
     with pytest.raises(InvalidRequest, match=match):
         await server.write("entity/merge", **filled)
+
+
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+@pytest.mark.parametrize("is_merged_before", [False, True])
+async def test_a_merge_does_not_revive_the_tokens_of_a_disabled_entity(server, token_type, is_merged_before):
+    async def log_in(name):
+        path = f"auth/{name}/users/{name}"
+        await server.call("update", path, {"password": "pw", "token_type": token_type})
+        auth = (await server.call("update", path.replace("users", "login"), {"password": "pw"}, token="")).auth
+        return auth["entity_id"], auth["client_token"]
+
+    async def owner_of(token):
+        return (await server.call("read", "auth/token/lookup-self", token=token)).data["entity_id"]
+
+    for name in ("kept", "stolen"):
+        await server.call("update", f"sys/auth/{name}", {"type": "userpass"})
+    (target, kept), (source, stolen) = await log_in("kept"), await log_in("stolen")
+    if is_merged_before:
+        await merge(server, between := await server.entity("between"), source)
+        source = between
+    await server.write(f"entity/id/{source}", disabled=True)
+    await merge(server, target, source)
+    with pytest.raises(PermissionDenied):
+        await owner_of(stolen)
+    assert await owner_of(kept) == await owner_of((await log_in("stolen"))[1]) == target
