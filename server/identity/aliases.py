@@ -15,7 +15,7 @@ from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Router
 from ..mounts.route_groups import RouteGroup
-from .base import METADATA, AliasFormatter, check_metadata, find_by_alias, list_response, select_by_alias
+from .base import METADATA, AliasFormatter, check_metadata, check_name, find_by_alias, list_response, select_by_alias
 from .credentials import CredentialRevoker, Event
 from .directory import Directory, T, alias_names
 from .mfa.requirements import Requirements
@@ -79,6 +79,7 @@ class AliasRoutes(RouteGroup):
                 self.router, view, identity.entities, p.mount_accessor, p.name, p.canonical_id
             )
             alias = None if owner is None else owner.alias_on(p.mount_accessor, p.name)
+        check_name(p.name, alias)
         if p.mount_accessor:
             AliasFormatter(self.router).require_mount(p.mount_accessor)
         if owner is None or alias is None:
@@ -185,6 +186,7 @@ class AliasRoutes(RouteGroup):
             alias = owner.alias
         if not p.name:
             raise InvalidRequest("missing alias name")
+        check_name(p.name, alias)
         if not p.mount_accessor:
             raise InvalidRequest("missing mount_accessor")
         AliasFormatter(self.router).require_mount(p.mount_accessor)

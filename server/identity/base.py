@@ -18,9 +18,10 @@ from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
 from .alias_case import require_same_spelling
 from .directory import Directory, T
-from .records import Alias
+from .records import Alias, Entity, Group
 
 _MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
+_MAX_NAME_LENGTH = 1024
 _KEY_PATTERN = re.compile(r"[\x20-\x7e]*")
 METADATA = Field(
     "Up to 64 key-value pairs, with keys of up to 128 characters and values of up to 512. They appear in responses and "
@@ -87,6 +88,12 @@ class AliasFormatter:
 def list_response(info: dict[str, Any]) -> Response:
     """Return a list response with ``keys`` and ``key_info``. Raises NotFound if ``info`` is empty."""
     return Response(data={"keys": list(existing(info)), "key_info": info})
+
+
+def check_name(name: str, old: Entity | Group | Alias | None) -> None:
+    """Raise InvalidRequest if a new name is too long. A record from an earlier release or a login may keep its name."""
+    if len(name) > _MAX_NAME_LENGTH and (old is None or name != old.name):
+        raise InvalidRequest(f"name must not be longer than {_MAX_NAME_LENGTH} characters")
 
 
 def check_metadata(pairs: Mapping[str, str], label: str) -> Mapping[str, str]:

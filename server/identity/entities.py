@@ -19,6 +19,7 @@ from .base import (
     AliasFormatter,
     IdOrName,
     LookupParams,
+    check_name,
     find_update_target,
     list_response,
     look_up,
@@ -69,6 +70,7 @@ class EntityRoutes(RouteGroup):
         """
         entities, view, now = self.identity.entities, self.identity.view(req), self.clock.time()
         old = await find_update_target(req, view, entities, p, "entity not found from id")
+        check_name(p.name, old)
         entity = old or Entity(new_id(), p.name or await entities.generate_name(view), now, now)
         entity = replace(entity, **requested_fields(p, "entity"), last_update_time=now)
         if "disabled" in p.given:

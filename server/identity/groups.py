@@ -20,6 +20,7 @@ from .base import (
     AliasFormatter,
     IdOrName,
     LookupParams,
+    check_name,
     find_update_target,
     list_response,
     look_up,
@@ -61,6 +62,7 @@ class GroupRoutes(RouteGroup):
         """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
         groups, view, now = self.identity.groups, self.identity.view(req), self.clock.time()
         old = await find_update_target(req, view, groups, p, "invalid group ID")
+        check_name(p.name, old)
         kind = _group_type(p, old)
         group = old or Group(new_id(), p.name or await groups.generate_name(view), now, now, kind)
         group = replace(

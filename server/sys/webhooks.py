@@ -22,6 +22,7 @@ from ..events.webhooks.webhooks import Webhooks, stored_webhooks
 from ..mounts.route_groups import RouteGroup
 
 _MAX_WEBHOOKS: Final = 100  # per namespace
+_MAX_NAME_LENGTH = 1024
 _ID_LENGTH: Final = 12
 
 
@@ -72,6 +73,8 @@ class WebhookRoutes(RouteGroup):
         whether it is enabled.
         """
         webhooks, namespace, old = self.webhooks(), req.namespace, req.existing
+        if old is None and len(p.name) > _MAX_NAME_LENGTH:
+            raise InvalidRequest(f"name must not be longer than {_MAX_NAME_LENGTH} characters")
         if old is None and len(await stored_webhooks(namespace).names(self.area.of(req))) >= _MAX_WEBHOOKS:
             raise InvalidRequest(
                 f"the limit of {_MAX_WEBHOOKS} webhooks has been reached: delete one, or add event_types "
