@@ -27,6 +27,10 @@ _MAX_RETRY_AFTER_SECONDS = 10.0  # a maintenance page often names hours, however
 _WRAP_INFO = re.compile(rb'"wrap_info":\s*\{')
 _LOGIN_PATH = re.compile(r"/v1/(.+/)?auth/(?!token/)")
 _PATH_WITH_SPECIAL_CHARACTERS = re.compile(r"/v1/[\w./-]*[^\w./?-]", re.ASCII)
+_UNKNOWN_OUTCOME_HINT = (
+    "The server may still complete this request, so check its result before you repeat it. To wait longer, set "
+    "VAULT_CLIENT_TIMEOUT."
+)
 
 
 class ClientError(Exception):
@@ -208,7 +212,9 @@ class Client:
                 response = self._send(method, url, headers, content)
             except TransportError as e:
                 if is_last:
-                    raise ClientError(f'{method.title()} "{url}": {e}') from e
+                    is_unknown = isinstance(e, transport.ResponseTimeout) and method not in ("GET", "LIST", "SCAN")
+                    hint = f"\n{_UNKNOWN_OUTCOME_HINT}" if is_unknown else ""
+                    raise ClientError(f'{method.title()} "{url}": {e}{hint}') from e
                 delay = retry_delay(attempt + 1)
             else:
                 # A node that lags behind catches up, but an object that exists does not go away.

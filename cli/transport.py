@@ -29,6 +29,10 @@ class TransportError(Exception):
     """No response was received. The message gives the reason and, if known, the setting to change."""
 
 
+class ResponseTimeout(TransportError):
+    """The client has stopped waiting, which does not stop the server."""
+
+
 class Address(NamedTuple):
     """The address of the server. ``scheme`` is http, https or unix. ``prefix`` is a path before ``/v1``.
 
@@ -319,7 +323,7 @@ def _translate_errors(address: Address, timeout: float, proxy: Proxy | None = No
     except (http.client.HTTPException, ConnectionResetError) as e:
         raise TransportError(_describe_http_error(e, address)) from e
     except TimeoutError as e:
-        raise TransportError(f"no response within {timeout:g} seconds") from e
+        raise ResponseTimeout(f"no response within {timeout:g} seconds") from e
     except OSError as e:
         raise TransportError(_describe_dial_error(e, proxy.address if proxy else address)) from e
 

@@ -174,7 +174,7 @@ def _copy_or_move(run: Invocation, action: str, past_tense: str) -> int:
     """Copy or move (``action``) a secret or folder on the server. ``past_tense`` is the verb of the success message."""
     mount = path_argument(run.flags.get_string("mount"))
     source, target = ("/".join(filter(None, (mount, path.strip().lstrip("/")))) for path in run.args)
-    with run.on_error(f"Error: cannot {action} {source} to {target}"):
+    with run.on_error(f"Error {action.removesuffix('e')}ing {source} to {target}"):
         client = run.client if run.is_table else run.echoing_client
         secret = client.write(f"sys/{action}", {"from": source, "to": target}, "POST") or {}
     if not run.is_table:

@@ -10,6 +10,7 @@ import orjson
 from ...framework import Response
 from ...framework.errors import (
     CaveauError,
+    OutcomeUnknown,
     UnsupportedOperation,
     UnsupportedPath,
 )
@@ -129,9 +130,16 @@ class Record:
         return self._broker.write_and_wait(self)
 
     def mark_aborted(self) -> None:
-        """Queue the request entry of a request that ended without a response, unless it is already queued."""
-        if self.request_groups is None and not self.ended and not self._broker.closed:
-            self.aborted = True
+        """Queue the next entry of a request that ended without a response.
+
+        That is its request entry, unless the request could change state. Then a response entry says that the outcome
+        is unknown, because a cancellation does not stop a commit that has begun.
+        """
+        if not self.ended and not self._broker.closed:
+            if self.request_groups is None:
+                self.aborted = True
+            else:
+                self.error, self.lines = OutcomeUnknown("the request was interrupted"), None
             self._enqueue()
 
     def _enqueue(self) -> None:

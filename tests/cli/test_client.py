@@ -453,6 +453,18 @@ def test_a_silent_server_times_out() -> None:
             transport.exchange(address, transport.TLS(), "GET", "/", {}, None, 0.05)
 
 
+def test_a_write_that_times_out_is_not_reported_as_failed() -> None:
+    import socket
+
+    with socket.create_server(("127.0.0.1", 0)) as mute:
+        settings = Settings.from_flags(flags(f"-address=http://127.0.0.1:{mute.getsockname()[1]}"))
+        impatient = Client(settings).with_settings(timeout=0.05)
+        with pytest.raises(ClientError, match="may still complete this request"):
+            impatient.write("sys/move", {"from": "kv/a", "to": "kv/b"})
+        with pytest.raises(ClientError, match=r"seconds$"):
+            impatient.read("kv/a")
+
+
 def test_a_full_disk_is_not_reported_as_an_error_of_the_server() -> None:
     with (
         serving(StubResponse(200, b"a\nb\n")) as stub,

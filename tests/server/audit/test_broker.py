@@ -17,6 +17,7 @@ from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry
 from caveau.server.config import AuditConfig
+from caveau.server.pipeline import transactions
 from caveau.tests.server.audit.conftest import MemoryDevice
 from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import REFUSING_ADDRESS
@@ -319,6 +320,31 @@ async def test_a_cancelled_request_is_recorded(only):
         await task
     await server.call("read", "sys/mounts")
     assert b'"path":"kv-v1/a"' in device.written[0]
+
+
+async def test_a_write_that_is_cancelled_during_its_commit_gets_a_response_entry(audited, monkeypatch):
+    real, committed = transactions._run_with_retries, asyncio.Event()
+
+    async def commit_and_hang(call, attempt):
+        await real(call, attempt)
+        committed.set()
+        await asyncio.Event().wait()
+
+    server = audited.server
+    await server.call("update", "sys/mounts/kv", {"type": "kv"})
+    await server.call("update", "kv/a", {"k": "v"})
+    await audited.enable()
+    with monkeypatch.context() as patch:
+        patch.setattr(transactions, "_run_with_retries", commit_and_hang)
+        move = asyncio.create_task(server.call("update", "sys/move", {"from": "kv/a", "to": "kv/b"}))
+        await committed.wait()
+        move.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await move
+    assert (await server.call("list", "kv/")).data == {"keys": ["b"]}
+    request, response = (entry for entry in audited.entries() if entry["request"]["path"] == "sys/move")
+    assert (request["type"], response["type"]) == ("request", "response")
+    assert "may or may not have been stored" in response["error"]
 
 
 async def test_a_request_is_recorded_even_if_its_response_cannot_be(audited):
