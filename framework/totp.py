@@ -143,12 +143,16 @@ def parse_url(url: str) -> dict[str, str]:
 
     An export of Google Authenticator is accepted too, if it has a single account. Raises ValueError.
     """
-    parts = urlsplit(url.strip())
+    # Sites leave "#" unescaped in names, and a URL that is copied from a page's source has HTML escapes.
+    has_settings_after_hash = "=" in url.partition("#")[2]
+    parts = urlsplit(url.strip().replace("&amp;", "&"), allow_fragments=not has_settings_after_hash)
     parameters = {name.lower(): value.strip() for name, value in reversed(parse_qsl(parts.query))}
     if parts.scheme == "otpauth-migration":
         return _parse_single_account_export(parameters.get("data", ""))
     if (parts.scheme, parts.netloc.lower()) != ("otpauth", "totp"):
         raise ValueError("it does not begin with otpauth://totp/")
+    if "encoder" in parameters:
+        raise ValueError("it has an encoder, as for Steam, but only numeric codes are supported")
     issuer, colon, account = unquote(parts.path.removeprefix("/")).partition(":")
     names = {"issuer": issuer.strip(), "account_name": account.strip()} if colon else {"account_name": issuer.strip()}
     return names | parameters

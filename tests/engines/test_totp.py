@@ -159,6 +159,7 @@ async def test_a_key_whose_last_letter_does_not_fill_a_byte(totp):
     ({"url": f"otpauth://hotp/a?secret={SECRET}&counter=1"}, "does not begin with otpauth://totp/"),
     ({"url": f"otpauth://totp/a?secret={SECRET}&period=soon"}, "invalid duration 'soon'"),
     ({"url": f"otpauth://totp/a?secret={SECRET}&digits={'9' * 5000}"}, "the url is not valid"),
+    ({"url": f"otpauth://totp/a?secret={SECRET}&encoder=steam"}, "only numeric codes"),
     ({"url": "otpauth://totp/a"}, "key value is required"),
     ({"url": EXPORT + "EwAgodCgpoZWxsbyB3b3JsEgNhbm4aBFNob3AgASgBMAIQAQ=="}, "it has 2 accounts"),
     ({"url": EXPORT + "EwAQ=="}, "depend on a counter"),
@@ -175,3 +176,13 @@ async def test_invalid_key_is_rejected(totp, body, problem):
     with pytest.raises(InvalidRequest, match=problem):
         await totp("update", "keys/a", body)
     assert await totp.keys() == []
+
+
+@pytest.mark.parametrize(("rest", "issuer"), [
+    ("&amp;issuer=Shop&amp;digits=8", "Shop"), ("&issuer=Shop#1&digits=8", "Shop#1"),
+    ("&issuer=Shop&digits=8#top", "Shop"),
+])  # fmt: skip
+async def test_a_badly_escaped_url_loses_no_setting(totp, rest, issuer):
+    await totp("update", "keys/a", url=f"otpauth://totp/ann?secret={SECRET}{rest}")
+    key = (await totp("read", "keys/a")).data
+    assert (key["issuer"], key["digits"]) == (issuer, 8)

@@ -26,7 +26,8 @@ function fromBase32(text: string): Uint8Array | null {
 /** Parse an otpauth:// URI or a base32 key. Returns null if it is invalid. */
 export function parseTotp(value: string): TotpConfig | null {
   const [, query] = /^otpauth:\/\/totp\/[^?]*\?(.*)$/i.exec(value.trim()) ?? [];
-  const settings = new URLSearchParams(query ?? { secret: value });
+  const settings = new URLSearchParams(query?.replaceAll("&amp;", "&") ?? { secret: value });
+  if (settings.get("encoder")) return null; // such as Steam's, whose codes are not numeric
   const key = fromBase32(settings.get("secret") ?? "");
   const hash = (settings.get("algorithm") ?? "SHA1").toUpperCase().replace("-", "");
   const digits = Number(settings.get("digits") ?? 6);
