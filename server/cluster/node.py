@@ -24,11 +24,12 @@ from ...framework.concurrency import tasks
 from ...framework.errors import StoredByNewer
 from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, stored_fields, to_stored
+from ...framework.trials import is_loopback
 from ...storage import handover
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Listener, NotLeader, Server
 from ...storage.raft.transport.connection import disk_id_of, node_id_of, set_tcp_user_timeout
-from ..config import ConfigError, ServerConfig, cluster_address, join_address, split_address
+from ..config import ConfigError, ListenerConfig, ServerConfig, cluster_address, join_address, split_address
 from ..http.response import Handle
 from ..seal.unseal import SealCore
 from .certificates import Credentials, TlsContexts, is_expired_peer_certificate
@@ -276,29 +277,40 @@ class ClusterNode(Listener):
 
     def bind(self) -> None:
         """Bind the configured cluster addresses. Raises ConfigError."""
-        port = 0
+        ports: list[tuple[ListenerConfig, int]] = []
         for listener in self.config.listeners:
             if listener.type != "tcp" or self.config.disable_clustering:
                 continue
             address = cluster_address(listener)
             try:
-                port = self.port.bind(*split_address(address))
+                ports.append((listener, self.port.bind(*split_address(address))))
             except OSError as error:
                 prefix = f"{listener.origin}: " if listener.origin else ""
                 raise ConfigError(
                     f"{prefix}cluster_address: cannot listen on {address}: {error.strerror}", origin=listener.origin
                 ) from None
-        self.address = self._advertised_address(port or 8201)
+        self.address = self._advertised_address(ports)
 
-    def _advertised_address(self, default_port: int) -> str:
-        """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of
-        ``api_addr``.
+    def _advertised_address(self, ports: list[tuple[ListenerConfig, int]]) -> str:
+        """Return the ``host:port`` to advertise to other nodes, from ``cluster_addr`` or else the host of ``api_addr``.
+
+        ``ports`` has the cluster port of each listener. The default is the last one that suits that host best.
         """
         configured = self.config.cluster_addr
         if configured:
             parts = urlsplit(configured if "://" in configured else f"https://{configured}")
-            return join_address(parts.hostname or "", parts.port or default_port)
-        return join_address(urlsplit(self.config.api_addr).hostname or "127.0.0.1", default_port)
+            host, port = parts.hostname or "", parts.port
+        else:
+            host, port = urlsplit(self.config.api_addr).hostname or "127.0.0.1", None
+
+        def suitability(candidate: tuple[ListenerConfig, int]) -> tuple[bool, bool]:
+            address = cluster_address(candidate[0])
+            is_wildcard = split_address(address)[0] in ("", "0.0.0.0", "::")  # noqa: S104 # only compared
+            is_reachable = is_wildcard or is_loopback(address) == is_loopback(join_address(host, 1))
+            return is_reachable, candidate[0].role != "metrics_only"
+
+        default_port = max(reversed(ports), key=suitability)[1] if ports else 8201
+        return join_address(host, port or default_port)
 
     async def set_credentials(self, credentials: Credentials) -> None:
         await self.tls.set_credentials(credentials)
