@@ -7,7 +7,7 @@ import base64
 import binascii
 import hashlib
 import ipaddress
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import orjson
@@ -27,6 +27,8 @@ _ALG = "ES256"
 _REQUEST_TIMEOUT_SECONDS = 60.0  # timeout of a request
 _POLL_TIMEOUT_SECONDS = 180.0  # for each order or authorization that is polled
 _POLL_BACKOFF = Backoff(1.0, 10.0)
+_MAX_POLL_INTERVAL_SECONDS = 30.0  # ZeroSSL sends a Retry-After of a day for what it completes in seconds
+_IP_PROFILE = "shortlived"  # the only profile with which Let's Encrypt certifies IP addresses
 _MAX_NONCE_ATTEMPTS = 3  # each with a new nonce
 
 
@@ -50,18 +52,26 @@ class AcmeClient:
         try:
             self._directory = (await self._request("GET", self._listener.tls_acme_ca_directory))[1]
             await self._register()
-            order_url, order = await self._post(
-                self._directory["newOrder"], {"identifiers": [*map(_identifier, names)]}
-            )
+            order_url, order = await self._post(self._directory["newOrder"], self._new_order(names))
             for url in order["authorizations"]:
                 await self._authorize(url, solver)
-            request = await asyncio.to_thread(CertificateRequest, names, self._listener.tls_acme_ca_directory)
+            # Let's Encrypt rejects an IP address as the common name.
+            request = await asyncio.to_thread(
+                CertificateRequest, names, self._listener.tls_acme_ca_directory, has_common_name=not _is_ip(names[0])
+            )
             csr = encode_urlsafe(request.csr.public_bytes(Encoding.DER))
             await self._post(order["finalize"], {"csr": csr})
             order = await self._poll(order_url, "processing")
             return request.to_pair((await self._post(order["certificate"]))[1])
         except (KeyError, TypeError, ValueError) as error:
             raise AcmeError(f"invalid response from the ACME server: {type(error).__name__} {error}") from None
+
+    def _new_order(self, names: Sequence[str]) -> dict[str, Any]:
+        order: dict[str, Any] = {"identifiers": [*map(_identifier, names)]}
+        profiles = dict(self._directory.get("meta") or {}).get("profiles") or ()
+        if _IP_PROFILE in profiles and any(map(_is_ip, names)):
+            order["profile"] = _IP_PROFILE
+        return order
 
     async def _register(self) -> None:
         """Find or create the account for the key."""
@@ -103,10 +113,10 @@ class AcmeClient:
                 polls = 0
                 while (resource := (await self._post(url))[1])["status"] == pending_status:
                     polls += 1
-                    await asyncio.sleep(_POLL_BACKOFF.delay(polls, self._retry_after))
+                    await asyncio.sleep(min(_POLL_BACKOFF.delay(polls, self._retry_after), _MAX_POLL_INTERVAL_SECONDS))
         except TimeoutError:
             raise AcmeError(
-                f"timed out after {_POLL_TIMEOUT_SECONDS:.0f} seconds waiting for the ACME server", self._retry_after
+                f"timed out after {_POLL_TIMEOUT_SECONDS:.0f} seconds waiting for the ACME server"
             ) from None
         if resource["status"] != "valid":
             reasons = [item.get("error") for item in (resource, *resource.get("challenges", ()))]
@@ -177,3 +187,7 @@ def _identifier(name: str) -> dict[str, str]:
         return {"type": "ip", "value": str(ipaddress.ip_address(name))}
     except ValueError:
         return {"type": "dns", "value": name}
+
+
+def _is_ip(name: str) -> bool:
+    return _identifier(name)["type"] == "ip"

@@ -128,10 +128,12 @@ class CertificateRequest:
     it.
     """
 
-    def __init__(self, names: Sequence[str], directory: str) -> None:
+    def __init__(self, names: Sequence[str], directory: str, *, has_common_name: bool = True) -> None:
         self._directory = directory
         self._key = new_key()
-        common = common_name(names[0]) if len(names[0]) <= _MAX_COMMON_NAME_LENGTH else x509.Name([])
+        common = (
+            common_name(names[0]) if has_common_name and len(names[0]) <= _MAX_COMMON_NAME_LENGTH else x509.Name([])
+        )
         self.csr = (
             x509.CertificateSigningRequestBuilder()
             .subject_name(common)
