@@ -35,6 +35,7 @@ DEFAULT_USER_WARNING = (
     "map/users/default applies only to the GitHub user named default, although Vault applies it to everyone. To give "
     "policies to all members, write them to map/teams/default."
 )
+_FINE_GRAINED_PREFIX = "github_pat_"
 _TOKEN = re.compile(r"[\w.\-]{1,512}", re.ASCII)
 
 
@@ -189,6 +190,11 @@ class Github(ReadableConfig[Config]):
             if not any(
                 item["id"] == config.organization_id for item in await self._get_all_pages(config, "user/orgs", token)
             ):
+                if token.startswith(_FINE_GRAINED_PREFIX):
+                    raise LoginRefused(
+                        f"GitHub lists no organizations for the fine-grained token of {user}: use a classic token with "
+                        "the scope read:org"
+                    )
                 raise LoginRefused(f"{user} is not a member of {config.organization}")
             teams = [
                 item

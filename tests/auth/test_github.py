@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.framework.errors import InvalidRequest, LoginRefused, PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 
@@ -199,3 +199,11 @@ async def test_the_user_default_is_not_everyone(server):
     response = await server.call("update", MOUNT + "map/users/Default", {"value": "all"}, headers=advice)
     assert any("map/teams/default" in warning for warning in response.warnings)
     assert "all" not in (await login(server))["token_policies"]
+
+
+@pytest.mark.parametrize(("token", "reason"), [("github_pat_ann", "use a classic token"), ("ghp_out", "not a member")])
+async def test_the_reason_for_an_empty_list_of_organizations(server, github, monkeypatch, token, reason):
+    monkeypatch.setitem(github.users, token, ("Ann", [], []))
+    with pytest.raises(LoginRefused) as denied:
+        await login(server, token)
+    assert reason in denied.value.reason
