@@ -11,6 +11,7 @@ import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from ..messages import NOTHING
@@ -60,6 +61,7 @@ class Response:
     body: bytes
     headers: Mapping[str, str] = NOTHING
     links: Callable[[], Mapping[str, str]] = dict
+    redirected_to: str = ""  # the last URL, if a redirect was followed
 
 
 class BaseHttpClient(ABC):
@@ -95,6 +97,7 @@ class BaseHttpClient(ABC):
                         break
                     current_url = _redirect_target(current_url, response.headers["Location"])
                     response = await self._send(method, current_url, headers, None, remaining_seconds, max_body_bytes)
+                    response = replace(response, redirected_to=current_url)
             except TransportError:
                 if (delay := policy.next_delay(0)) is None:
                     raise
