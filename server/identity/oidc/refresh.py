@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import logging
 import re
 from dataclasses import replace
 from typing import Final, NamedTuple
@@ -20,6 +21,8 @@ from ..records import Profile
 from ..refresh_grants import RefreshGrant
 from .base import OAuthError, OidcEngine
 from .records import Client, Code
+
+_log = logging.getLogger("caveau.server.identity.oidc.refresh")
 
 _PREFIX: Final = "hvo_refresh_"
 _RANDOM_LENGTH: Final = 32
@@ -106,6 +109,11 @@ class RefreshTokens(OidcEngine):
         )
         if not is_retry and not hmac.compare_digest(token_hash, grant.token_hash):
             self.revoke_refresh_token(req, token)
+            _log.warning(
+                "the OIDC client with the ID %s has reused a refresh token of the entity %s, so that login was "
+                "revoked: either the token was stolen, or the application or its proxy has not saved the new one",
+                client.client_id, token.entity_id,
+            )  # fmt: skip
             raise OAuthError(
                 "invalid_grant", "refresh token was already used; all tokens from this login are now revoked"
             )

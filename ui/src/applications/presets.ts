@@ -171,7 +171,7 @@ export const OAUTH2_PROXY: Preset = {
         label: "oauth2-proxy.cfg",
         fileName: "oauth2-proxy.cfg",
         text: settingLines<unknown>(settings, JSON.stringify), // these JSON values are also valid TOML
-        note: "Start the proxy with oauth2-proxy --config oauth2-proxy.cfg. It listens on 127.0.0.1:4180, unless you add --http-address.",
+        note: "Start the proxy with oauth2-proxy --config oauth2-proxy.cfg. It listens on 127.0.0.1:4180, unless you add --http-address. With Traefik's forwardAuth, add the cookie_name to addAuthCookiesToResponse, or users are logged out after five minutes.",
       },
       {
         label: "Logout link",

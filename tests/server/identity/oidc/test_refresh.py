@@ -91,12 +91,15 @@ async def test_a_client_without_the_new_settings_gets_what_it_always_got(provide
 
 
 @pytest.mark.parametrize("rotations", [1, 3])
-async def test_reuse_revokes_all_tokens_of_that_login(app, rotations):
+async def test_reuse_revokes_all_tokens_of_that_login(app, rotations, caplog):
     other_login = await app.tokens()
     stolen = current = await app.tokens()
     for _ in range(rotations):
         current = await app.refresh(current)
+    assert "reused a refresh token" not in caplog.text
     assert "already used" in (await app.refresh(stolen))["error_description"]
+    assert "reused a refresh token" in caplog.text
+    assert stolen["refresh_token"].rpartition(".")[2] not in caplog.text
     assert await is_revoked(app, current)
     assert (await app.userinfo(current["access_token"])).status == 401
     assert not await is_revoked(app, other_login)
