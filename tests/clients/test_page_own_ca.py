@@ -82,8 +82,9 @@ def test_caddy_on_the_same_machine_gets_a_certificate(page, accessible, home, tm
         page.click("Enable ACME")
         (tmp_path / CA_FILE).write_text(copy(page, CA_FILE))
         accessible()
-        options = copy(page, "Caddyfile").replace("/etc/caddy/", "").replace("{", f"{{\nadmin 127.0.0.1:{port}")
-        (tmp_path / "Caddyfile").write_text(f"{options}www.home.arpa {{\nbind {address}\nrespond hello\n}}\n")
+        tls = copy(page, "Caddyfile").replace("/etc/caddy/", "")
+        site = f"www.home.arpa {{\n{tls}bind {address}\nrespond hello\n}}\n"
+        (tmp_path / "Caddyfile").write_text(f"{{\nadmin 127.0.0.1:{port}\nskip_install_trust\n}}\n{site}")
         curl = ["curl", "--noproxy", "*", "--cacert", home.ca_file, "--resolve", f"www.home.arpa:443:{address}"]
         # Nothing listens at the proxy's address, so Caddy cannot fall back to a public CA.
         with run_process(["env", f"HTTPS_PROXY=127.0.0.1:{free_port()}", "caddy", "run"], tmp_path, port):

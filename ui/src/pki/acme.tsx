@@ -127,12 +127,13 @@ export function AcmeCard({ mount, rolesVersion }: { mount: string; rolesVersion:
 
 function CaddyFiles({ directory }: { directory: string }): JSX.Element {
   const [{ caCertificate }, serverOptions] = useServerAccess();
-  const trust = caCertificate && `\tacme_ca_root /etc/caddy/${CA_FILE}\n`;
+  const trust = caCertificate && `\tca_root /etc/caddy/${CA_FILE}\n`;
   return (
     <>
       {serverOptions}
-      <Snippet label="Caddyfile" text={`{\n\tacme_ca ${JSON.stringify(directory)}\n${trust}}\n`}>
-        For Caddy, add these lines at the top of the Caddyfile. Each site's name must resolve to Caddy's machine.
+      <Snippet label="Caddyfile" text={`tls {\n\tca ${JSON.stringify(directory)}\n${trust}}\n`}>
+        For Caddy, add these lines inside each site's block in the Caddyfile. The site's name must resolve to Caddy's
+        machine.
       </Snippet>
       {caCertificate ? (
         <Snippet label={CA_FILE} fileName={CA_FILE} text={caCertificate} hideText>
