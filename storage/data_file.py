@@ -193,7 +193,7 @@ def begin_reading(path: Path) -> sqlite3.Connection:
     try:
         reader = connect(path)
         reader.execute("BEGIN")
-        reader.execute("SELECT 1 FROM sqlite_schema").fetchone()
+        reader.execute("SELECT 1 FROM sqlite_master").fetchone()
     except sqlite3.Error as error:
         raise sqlite_store_error(path, error) from error
     return reader

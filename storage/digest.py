@@ -80,7 +80,7 @@ def create_if_absent(connection: sqlite3.Connection, table: str) -> None:
 
 
 def _position_table(connection: sqlite3.Connection) -> str | None:
-    schema = {sql for (sql,) in connection.execute("SELECT sql FROM sqlite_schema")}
+    schema = {sql for (sql,) in connection.execute("SELECT sql FROM sqlite_master")}
     return next((table for table in (RAFT_POSITION, SQLITE_POSITION) if schema.issuperset(_triggers(table))), None)
 
 

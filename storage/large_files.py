@@ -127,7 +127,7 @@ def copy_database(source: Path, target: Path, should_continue: Callable[[], bool
         ((size,),) = reader.execute("PRAGMA page_size")
         # In a transaction, all steps see the same state. Without one, each commit would restart the copy.
         reader.execute("BEGIN")
-        reader.execute("SELECT 1 FROM sqlite_schema").fetchone()
+        reader.execute("SELECT 1 FROM sqlite_master").fetchone()
         ((pages,),) = reader.execute("PRAGMA page_count")
         file.expect(pages * size)
 

@@ -64,7 +64,7 @@ def version(connection: sqlite3.Connection) -> int:
 def has_expected_schema(connection: sqlite3.Connection) -> bool:
     """Return whether a store has the tables and triggers of its format."""
     expected = {KV} if version(connection) == 1 else {KV, LARGE, ENTRIES, *_TRIGGERS}
-    return expected <= {sql for (sql,) in connection.execute("SELECT sql FROM sqlite_schema")}
+    return expected <= {sql for (sql,) in connection.execute("SELECT sql FROM sqlite_master")}
 
 
 def convert(connection: sqlite3.Connection) -> None:
@@ -75,7 +75,7 @@ def convert(connection: sqlite3.Connection) -> None:
     """
     if version(connection) < FORMAT:
         run_in_transaction(connection, _CONVERT)
-    if not connection.execute("SELECT 1 FROM sqlite_schema WHERE name = 'unmoved'").fetchone():
+    if not connection.execute("SELECT 1 FROM sqlite_master WHERE name = 'unmoved'").fetchone():
         return
     while row := connection.execute(_NEXT_UNMOVED_ROW).fetchone():
         connection.execute("INSERT INTO entries VALUES (?, ?)", row)

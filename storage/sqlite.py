@@ -394,7 +394,7 @@ class SqliteStore:
         """Create the tables in a new file, convert an old one, and compare it with the unseal copy."""
         with closing(sqlite3.connect(self._path, isolation_level=None)) as connection:
             ((application,),) = connection.execute("PRAGMA application_id")
-            ((tables,),) = connection.execute("SELECT count(*) FROM sqlite_schema")
+            ((tables,),) = connection.execute("SELECT count(*) FROM sqlite_master")
             if application != SQLITE_APPLICATION_ID and (application or version(connection) or tables):
                 raise StoreError(f"{self._path} is a database of another application")
             if version(connection) > FORMAT:

@@ -28,7 +28,7 @@ CREATE_COUNTER = (
     "CREATE TRIGGER IF NOT EXISTS count_commit INSTEAD OF INSERT ON entries WHEN new.k IS NULL BEGIN"
     " UPDATE commits SET count = count + 1; END",
 )
-READ_COUNTER = "SELECT store, count, (SELECT rootpage FROM sqlite_schema WHERE name = 'kv') FROM commits"
+READ_COUNTER = "SELECT store, count, (SELECT rootpage FROM sqlite_master WHERE name = 'kv') FROM commits"
 _RECORD = struct.Struct("<qqI")
 
 

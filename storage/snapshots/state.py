@@ -161,7 +161,7 @@ def open_reader(path: Path) -> sqlite3.Connection:
 def _validate(reader: sqlite3.Connection) -> None:
     """Raise InvalidRequest unless the state is an intact, initialized Caveau store."""
     schema = {KV} if version(reader) == 1 else {KV, LARGE, ENTRIES}
-    if not schema <= {sql for (sql,) in reader.execute("SELECT sql FROM sqlite_schema")}:
+    if not schema <= {sql for (sql,) in reader.execute("SELECT sql FROM sqlite_master")}:
         raise InvalidRequest("the state in the snapshot is not a Caveau store")
     ((verdict,),) = reader.execute("PRAGMA integrity_check(1)")
     if verdict != "ok":

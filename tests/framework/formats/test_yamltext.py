@@ -33,7 +33,7 @@ def _doubled(form: str) -> str:
     (_doubled("a{n}: &a{n} [*a{m}, *a{m}]\n"), "more than 20,000 values"),
     (_doubled("a{n}: &a{n} {{<<: [*a{m}, *a{m}]}}\n"), "more than 20,000 values"),
     ("&a [*a]", "more than 20,000 values"),
-    ("[" * 60_000, "more than 100 levels"),
+    ("[" * 60_000, "more than 100 levels|nesting depth"),  # the limit of PyYAML 6.0.5 applies first
     ("- " * 30_000, "more than 100 levels"),
     ("a: " + "1:" * 30_000 + "1", "a number that is too long"),
     ("x" * 65_537, "more than 65,536 characters"),

@@ -60,7 +60,7 @@ async def test_a_running_node_that_cannot_write_its_state_file_starts_over(tmp_p
         def destroy_the_table():
             with closing(sqlite3.connect(max((tmp_path / "c").glob("state-*.sqlite3")), timeout=60)) as state, state:
                 state.execute("PRAGMA writable_schema = ON")
-                state.execute("UPDATE sqlite_schema SET rootpage = 9999 WHERE name = 'kv'")
+                state.execute("UPDATE sqlite_master SET rootpage = 9999 WHERE name = 'kv'")
                 state.execute("PRAGMA schema_version = 9999")
 
         await asyncio.to_thread(destroy_the_table)
