@@ -38,8 +38,9 @@ _TLS_DIRECTIVES = r"tls_acme_\w+|tls_cert_file|tls_key_file|tls_disable"
 _PROXY_DIRECTIVES = "x_forwarded_for_authorized_addrs|x_forwarded_for_reject_not_present"
 _NO_HSTS = (
     "  # With HSTS, browsers would insist on HTTPS for this machine's other services too.\n"
-    '  custom_response_headers = { "default" = { "Strict-Transport-Security" = "max-age=0" } }\n'
+    '  custom_response_headers = { "default" = { "Strict-Transport-Security" = "" } }\n'
 )
+_OLD_NO_HSTS = _NO_HSTS.replace('""', '"max-age=0"')  # as 0.10.0 wrote it
 
 
 def is_generated(site: Site) -> bool:
@@ -172,7 +173,7 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
         replaced, directives = f"{replaced}|address|{_PROXY_DIRECTIVES}", _address_directives(new) | directives
     kept = re.sub(_DIRECTIVE % replaced, "", listener[1])
     if _hsts_directive(old) != _hsts_directive(new):
-        kept = kept.replace(_NO_HSTS, "")
+        kept = kept.replace(_NO_HSTS, "").replace(_OLD_NO_HSTS, "")
         if "custom_response_headers" not in kept:  # The owner's own headers stay as they are.
             kept += _hsts_directive(new)
     return text[: listener.start(1)] + kept + _format_directives(directives) + text[listener.end(1) :]

@@ -185,7 +185,8 @@ class ListenerConfig:
         forwarded=EMPTY_MAPPING,
     )
     """Additional headers for the API's responses, keyed by `default`, a status class such as `2xx`, or a status code
-    such as `404`. `Strict-Transport-Security` applies to every response, including those of the web UI."""
+    such as `404`. `Strict-Transport-Security` applies to every response, including those of the web UI. An empty value
+    omits it."""
     redact_addresses: bool = directive(FLAG, False)
     """If true, addresses are omitted from `sys/leader`, and `api_addr` from `sys/internal/ui/address`."""
     redact_cluster_name: bool = directive(FLAG, False)

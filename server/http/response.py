@@ -258,7 +258,8 @@ def _merge_headers(head: str, headers: Mapping[str, str]) -> str:
     for name, value in headers.items():
         if _CONTROL_CHARACTERS.search(name) or _CONTROL_CHARACTERS.search(value) or ":" in name:
             raise ValueError("a response header has a control character in it")
-        head += f"{name}: {value}\r\n"
+        if value or name.lower() != _HSTS_NAME:  # An empty value turns HSTS off, without affecting other services.
+            head += f"{name}: {value}\r\n"
     return head
 
 

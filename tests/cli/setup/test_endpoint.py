@@ -85,7 +85,7 @@ def test_every_switch_keeps_other_settings_and_only_a_proxy_is_trusted(tmp_path)
         assert (
             bool(listener.x_forwarded_for_authorized_addrs) == listener.address.startswith("127.") == (new is PROXIED)
         )
-        assert listener.response_headers(200) == ({} if new is PROXIED else {"Strict-Transport-Security": "max-age=0"})
+        assert listener.response_headers(200) == ({} if new is PROXIED else {"Strict-Transport-Security": ""})
 
 
 def test_a_switch_keeps_the_owners_response_headers(tmp_path):
@@ -96,9 +96,16 @@ def test_a_switch_keeps_the_owners_response_headers(tmp_path):
     assert load_config(site).listeners[0].response_headers(200) == {"A": "b"}
 
 
+def test_a_switch_to_a_proxy_removes_the_hsts_setting_of_an_earlier_release(tmp_path):
+    site = Site(tmp_path, tmp_path, False, ("vault.lan",), 8200)
+    site.config_file.write_text(configuration.render(site, OWN).replace('Security" = ""', 'Security" = "max-age=0"'))
+    assert "max-age=0" in site.config_file.read_text()
+    assert "max-age=0" not in configuration.with_endpoint(site, PROXIED)
+
+
 def test_hsts_stays_on_port_443(tmp_path):
     site = Site(tmp_path, tmp_path, False, ("vault.lan",), 8200)
-    assert "max-age=0" not in configuration.render(site, Endpoint("https://vault.lan", 443))
+    assert "Strict-Transport-Security" not in configuration.render(site, Endpoint("https://vault.lan", 443))
 
 
 @pytest.mark.parametrize(("endpoint", "before", "after", "message"), [

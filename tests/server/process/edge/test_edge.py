@@ -382,15 +382,16 @@ async def test_configured_headers(server):
 
 
 @pytest.mark.parametrize("name", ["Strict-Transport-Security", "strict-transport-security"])
-async def test_configured_hsts_is_in_every_response_and_the_ui_keeps_its_other_headers(server, name):
+@pytest.mark.parametrize("value", ["max-age=0", ""])
+async def test_configured_hsts_applies_to_every_response_and_the_ui_keeps_its_other_headers(server, name, value):
     server.core.config = replace(server.core.config, ui=True)
     await server.call("update", "sys/config/ui/headers/Strict-Transport-Security", {"values": ["max-age=5"]})
-    headers = {"default": {name: "max-age=0", "Content-Security-Policy": "sandbox"}}
+    headers = {"default": {name: value, "Content-Security-Policy": "sandbox"}}
     async with serving(server, custom_response_headers=headers) as http:
         for method, path in [("GET", "/"), ("GET", "/ui/"), ("GET", "/ui/none.js"), ("OPTIONS", "/v1/sys/health"),
                              ("GET", "/v1/sys/health"), ("GET", "/v1/none"), ("GET", "/not http")]:  # fmt: skip
             response = await http.request(method, path)
-            assert response.headers["strict-transport-security"] == "max-age=0", path
+            assert response.headers.get("strict-transport-security") == (value or None), path
             if path == "/ui/":
                 assert response.status == 200
                 assert "script-src 'self'" in response.headers["content-security-policy"]
