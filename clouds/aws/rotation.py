@@ -15,13 +15,14 @@ from ...framework.messages import Intent, Request, Response
 from ...framework.params import NoParams
 from ...framework.routes import update
 from ...framework.storage import ReadView
+from ..eventual_consistency import EventuallyConsistent
 from ..lost_keys import UnstoredKeys
 from ..rotated_secret import RotatedSecret
 from .access_keys import create_intended_key, delete_access_key, list_access_keys
 from .api import NO_SUCH_ENTITY, AwsApi, AwsError, C
 
 
-class AwsRoot(RotatedSecret[C]):
+class AwsRoot(EventuallyConsistent, RotatedSecret[C]):
     """Base class of secrets engines and auth methods that call AWS with a configured, rotatable access key."""
 
     secret = ("access_key", "secret_key")

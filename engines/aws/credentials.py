@@ -7,7 +7,6 @@ from dataclasses import replace
 from typing import Annotated
 
 from ...clouds.aws.api import AwsApi, AwsError
-from ...clouds.eventual_consistency import EventuallyConsistent
 from ...framework import Context, Field, Intent, Lease, Request, Response, read, renew, revoke, update
 from ...framework.clients.json_api import settle
 from ...framework.concurrency.tasks import NamedLocks
@@ -34,7 +33,7 @@ class CredentialParams(RoleName):
     mfa_code: Annotated[str, Field("Code from the MFA device in mfa_serial_number.", sensitive=True)] = ""
 
 
-class CredentialRoutes(EventuallyConsistent, ConfigRoutes, AwsRoles):
+class CredentialRoutes(ConfigRoutes, AwsRoles):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._user_locks = NamedLocks()  # by name, which a template may repeat

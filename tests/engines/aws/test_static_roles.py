@@ -216,6 +216,24 @@ async def test_a_key_that_appears_late_stays_listed(engine, user_changes):
     assert await abandoned_names(engine) == [f"app {late}"]
 
 
+async def test_the_auth_method_lists_a_key_that_appears_late_too(engine):
+    engine.amazon.iam.users.pop("app", None)
+    own = await asyncio.to_thread(engine.amazon.user, "app", {"Effect": "Allow", "Action": "*", "Resource": "*"})
+    client = {"access_key": own.access_key, "secret_key": own.secret_key, "iam_endpoint": engine.amazon.endpoint}
+    await engine.server.call("update", "sys/auth/aws", {"type": "aws"})
+    await engine.server.call("update", "auth/aws/config/client", client | {"max_retries": 0})
+    engine.iam.refuse = lambda action: (503, "ServiceUnavailable") if action == "CreateAccessKey" else None
+    with pytest.raises(InvalidRequest, match="503"):
+        await engine.server.call("update", "auth/aws/config/rotate-root")
+    engine.iam.reset()
+    await engine.recovered(seconds=0)
+    assert await abandoned_names(engine) == []
+    late = engine.amazon.iam.create_access_key("app").access_key_id
+    engine.server.clock.advance(181)
+    await engine.server.reap()
+    assert await abandoned_names(engine) == [f"app {late}"]
+
+
 async def test_the_keys_of_later_rotations_are_not_listed(engine):
     await interrupt_rotation(engine, "static-roles/app", lambda: None)
     await engine.recovered(seconds=0)
