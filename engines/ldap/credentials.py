@@ -112,8 +112,10 @@ class CredentialRoutes(RoleRoutes, Leftovers):
             unapplied = await self._apply_deletion(role.deletion_ldif, internal)
         if unapplied and not await self._is_certainly_gone(internal):
             description = f"the directory has not applied {' and '.join(unapplied)}, so these accounts may keep access"
-            username = internal["fields"].get("Username", "")
-            await self.record_leftover(internal["name"] or _UNKNOWN_ROLE, description, username)
+            # If the role only adds members, no account has the generated username.
+            members = dict.fromkeys(member for _, _, member in internal.get("memberships", ()))
+            for account in members or [internal["fields"].get("Username", "")]:
+                await self.record_leftover(internal["name"] or _UNKNOWN_ROLE, description, account)
 
     async def _is_certainly_gone(self, internal: Mapping[str, Any]) -> bool:
         """Return whether the account was created as an entry, and the directory has none of that name anywhere."""

@@ -22,7 +22,7 @@ _UNSUPPORTED = (2, _UNWILLING_TO_PERFORM)  # the former is protocolError
 _VALUE_CODES = (_NO_SUCH_ATTRIBUTE, 20)  # the latter is attributeOrValueExists
 _NOTHING_TO_CHANGE_CODES = (*_VALUE_CODES, _NO_SUCH_OBJECT, 68)
 """Result codes (RFC 4511, appendix A) which mean that the value or entry does not exist, or already exists."""
-_FIRST_NAME = re.compile(r"([\w.-]+) *=((?:\\.|[^\\,+])+)")
+_NAME_PART = re.compile(r" *([\w.-]+) *=((?:\\.|[^\\,+])+)(\+?)")  # "+" joins the parts of a multi-valued RDN
 _DN_ESCAPE = re.compile(rb"\\(?:([0-9A-Fa-f]{2})|(.))")
 
 
@@ -276,11 +276,15 @@ class Directory(DirectoryConnection):
 
 
 def _name_filter(dn: str) -> str:
-    """Return a search filter for the first attribute and value of a DN, which has other escapes (RFC 4514)."""
-    if (match := _FIRST_NAME.match(dn)) is None:
-        raise DirectoryError(f"{dn[:256]!r} is not a DN")
-    value = _DN_ESCAPE.sub(lambda escape: escape[2] or bytes.fromhex(escape[1].decode()), match[2].encode())
-    return f"({match[1]}={escape_filter_chars(value.decode(errors='replace').strip())})"
+    """Return a search filter for the attributes and values of a DN's first RDN, which has other escapes (RFC 4514)."""
+    filters, position = [], 0
+    while match := _NAME_PART.match(dn, position):
+        value = _DN_ESCAPE.sub(lambda escape: escape[2] or bytes.fromhex(escape[1].decode()), match[2].encode())
+        filters.append(f"({match[1]}={escape_filter_chars(value.decode(errors='replace').strip())})")
+        if not match[3]:
+            return f"(&{''.join(filters)})"
+        position = match.end()
+    raise DirectoryError(f"{dn[:256]!r} is not a DN")
 
 
 def _values(change: RenderedChange) -> list[str]:

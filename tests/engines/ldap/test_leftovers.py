@@ -69,6 +69,24 @@ async def test_an_ordinary_or_repeated_deletion_is_no_problem(accounts, monkeypa
     assert not leftovers(accounts)
 
 
+@pytest.mark.parametrize("is_moved", [False, True])
+async def test_an_entry_that_shares_only_part_of_a_multi_valued_name_is_another_account(accounts, is_moved):
+    creation = (
+        f"dn: sn=Shared+cn={{{{.Username}}}},{accounts.place}\nobjectClass: person\nsn: Shared\ncn: {{{{.Username}}}}\n"
+    )
+    deletion = creation.partition("\n")[0] + "\nchangetype: delete\n\n"
+    await issue(accounts, creation_ldif=creation, deletion_ldif=deletion)
+    lease, name = await issue(accounts, creation_ldif=creation, deletion_ldif=deletion)
+    rdn = f"sn=Shared+cn={name}"
+    if is_moved:
+        await as_administrator(accounts, "add", f"{rdn},{PEOPLE}", "person", {"sn": "Shared", "cn": name})
+    await as_administrator(accounts, "delete", f"{rdn},{accounts.place}")
+    await accounts.end(lease)
+    if is_moved:
+        await as_administrator(accounts, "delete", f"{rdn},{PEOPLE}")
+    assert bool(leftovers(accounts)) == is_moved
+
+
 async def test_an_account_that_stays_is_listed_without_its_password(accounts):
     lock = accounts.deletion.replace("delete", "modify\ndelete: userPassword\nuserPassword: {{.Password}}\n-") + "\n"
     await accounts.end((await issue(accounts, deletion_ldif=lock))[0])
@@ -82,11 +100,11 @@ async def test_an_account_that_stays_is_listed_without_its_password(accounts):
 async def test_a_membership_in_a_renamed_group_is_listed_even_after_its_mount_is_disabled(accounts):
     group, ann = await add_group(accounts), accounts.dn("ann")
     join, leave = membership("add", group, ann), membership("delete", group, ann)
-    await issue(accounts, creation_ldif=join, deletion_ldif=leave, username_template="ann")
+    await issue(accounts, creation_ldif=join, deletion_ldif=leave)
     await as_administrator(accounts, "modify_dn", group, "cn=owners")
     await accounts.server.call("delete", "sys/mounts/ldap")
     (entry,) = (await accounts.server.call("read", "sys/problems/abandoned-credentials")).data["credentials"]
-    assert entry["reason"].endswith("may keep access: ann")
+    assert entry["reason"].endswith(f"may keep access: {ann}")
 
 
 async def test_of_two_requests_for_one_membership_the_failed_one_removes_nothing(accounts):
