@@ -34,6 +34,7 @@ from ..failures import notify_on_failure
 from .pending import (
     Account,
     AccountError,
+    ChangeRejected,
     PendingPasswords,
     UnverifiableRejection,
     complete_rotation,
@@ -142,6 +143,10 @@ class PasswordRotator(ABC, Generic[R]):
     async def is_configured(self, view: ReadView, record: R) -> bool:
         """Return whether the external system is still configured. If not, an interrupted rotation is discarded."""
         return True
+
+    async def is_reset_by_root(self, record: R) -> bool:
+        """Return whether another account sets this password, so that a rotation works without the current one."""
+        return False
 
     @contextlib.contextmanager
     def rotation_guard(self, name: str) -> Iterator[None]:
@@ -290,10 +295,14 @@ class PasswordRotator(ABC, Generic[R]):
         system, password = self.engine.system, pending[-1]
         try:
             is_set = await complete_rotation(await self.get_account(name, record), password, self.get_password(record))
-        except (AccountError, InvalidRequest):
-            if is_scheduled:  # Each retry would add another pending password.
+        except (AccountError, InvalidRequest) as error:
+            if not is_scheduled:
+                return False  # The system may object to this very password, which must not block all rotations.
+            # Each retry would add another pending password, so a schedule goes on only if this one can be discarded.
+            # The account accepts neither it nor the stored one, which is normal after skip_import_rotation.
+            if not (isinstance(error, ChangeRejected) and await self.is_reset_by_root(record)):
                 raise
-            return False  # The system may object to this very password, which must not block all rotations.
+            is_set = False
         if is_set:
             await system.transact(partial(self._store_password, name=name, old=record, password=password))
         else:

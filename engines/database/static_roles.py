@@ -131,6 +131,10 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
             server, record.username, record.rotation_statements, record.credential_type, record.password
         )
 
+    async def is_reset_by_root(self, record: StaticRole) -> bool:
+        connection = await self.engine.system.transact(lambda view: self.engine.load_connection(view, record.db_name))
+        return not connection.self_managed
+
     async def generate_password(self, name: str, record: StaticRole) -> str:
         """Generate the role's next password or RSA private key according to its credential settings, without applying
         it.

@@ -123,6 +123,9 @@ class StaticPasswordRotator(PasswordRotator[StaticRole]):
     async def is_configured(self, view: ReadView, record: StaticRole) -> bool:
         return await self.engine.root.load_record(view, "") is not None
 
+    async def is_reset_by_root(self, record: StaticRole) -> bool:
+        return not (await self.engine.require_config()).self_managed
+
     async def check_rotatable(self, name: str, record: StaticRole) -> None:
         dn = await self.resolve_dn(record)
         if await self.engine.system.transact(lambda view: is_dn_unknown(view, record.username)):

@@ -7,7 +7,7 @@ import asyncio
 import asyncpg
 import pytest
 from caveau.engines.accounts import PendingPasswords
-from caveau.engines.database.servers import DatabaseFailed
+from caveau.engines.database.servers import DatabaseFailed, Refused
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.storage.inmem import InmemStore
@@ -361,3 +361,20 @@ async def test_a_self_managed_role_needs_the_right_password(databases, running):
         await databases("update", "rotate-root/own")
     await databases("update", "reset/own")
     assert await databases.works("own")
+
+
+async def test_a_schedule_does_not_stick_on_a_rejected_first_password(databases, running, monkeypatch):
+    real, attempts = PostgreSql.set_credential, []
+
+    async def reject_the_first(server, statements, username, credential):
+        attempts.append(credential.password)
+        if credential.password == attempts[0]:
+            raise Refused("the password is too weak")
+        await real(server, statements, username, credential)
+
+    await databases("update", "static-roles/app", **running, skip_import_rotation=True)
+    monkeypatch.setattr(PostgreSql, "set_credential", reject_the_first)
+    for _ in range(2):
+        databases.server.clock.advance(3601)
+        await databases.server.reap()
+    assert await databases.works("app")

@@ -8,7 +8,7 @@ import re
 
 import pytest
 from caveau.engines.ldap.directory import Directory
-from caveau.framework.clients.ldap.connection import NoResponse
+from caveau.framework.clients.ldap.connection import DirectoryError, NoResponse
 from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import active_directory
 from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
@@ -93,6 +93,27 @@ async def test_the_first_password_can_stay(accounts):
     assert not await accounts.login("other", "first")
     accounts.server.clock.advance(3601)
     await accounts.server.reap()
+    assert not await accounts.login("app", "first")
+    assert await accounts.works("app")
+
+
+@pytest.mark.parametrize("imported", ["", "wrong", "first"])
+async def test_a_schedule_does_not_stick_on_a_rejected_password(accounts, monkeypatch, imported):
+    real, attempts = Directory.set_password, []
+
+    def reject_the_first(directory, username, dn, password):
+        attempts.append(password)
+        if password == attempts[0]:
+            raise DirectoryError("the password is too weak")
+        real(directory, username, dn, password)
+
+    await accounts.add("app")
+    role = {"username": "app", "rotation_period": "1h", "skip_import_rotation": True, "password": imported}
+    await accounts("update", "static-role/app", role)
+    monkeypatch.setattr(Directory, "set_password", reject_the_first)
+    for _ in range(2):
+        accounts.server.clock.advance(3601)
+        await accounts.server.reap()
     assert not await accounts.login("app", "first")
     assert await accounts.works("app")
 
