@@ -14,6 +14,7 @@ from ...framework.errors import (
     InvalidRequest,
     LoginRefused,
     NotFound,
+    OutcomeUnknown,
     PermissionDenied,
     RateLimited,
     ServiceUnreachable,
@@ -53,6 +54,7 @@ _ERROR_LABELS: Final = (
     (UnsupportedOperation, "unsupported operation"),
     (InvalidRequest, "invalid request"),
     (RateLimited, "request path rate limit quota exceeded"),
+    (OutcomeUnknown, "the write may or may not have been stored"),
     (Unavailable, "unavailable"),
     (CaveauError, "internal error"),
 )
