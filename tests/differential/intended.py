@@ -1419,9 +1419,10 @@ INTENDED = (
         theirs="absent",
     ),
     Intended(
-        "Like Vault, Caveau can limit the size of CRLs with `max_crl_entries`. OpenBao lacks this setting.",
+        "Like Vault, Caveau can limit the size of CRLs with `max_crl_entries`, and returns three CRL settings of Vault "
+        "Enterprise as false. OpenBao lacks these settings.",
         request=r".*\$pki/config/crl.*",
-        aspect=r"keys data\.max_crl_entries",
+        aspect=r"keys data\.(max_crl_entries|cross_cluster_revocation|unified_crl\w*)",
         theirs="absent",
     ),
     Intended(
