@@ -6,7 +6,8 @@ An exact copy is used if there is one. Otherwise:
 2. A secret or a certificate comes from the snapshot. So does any other entry, but only with the owner's consent.
 3. Any other entry stays damaged, so that the requests that depend on it fail, until the owner discards it.
 
-An OIDC key from before the last lockdown gets new key pairs, even if its copy is exact.
+What the last lockdown has replaced does not return. An OIDC key from before it gets new key pairs, even if its copy is
+exact, and an older cluster CA is not used.
 
 Index entries are then derived from their records (see ``links/``).
 
@@ -26,6 +27,7 @@ from ....framework.storage import View
 from ....framework.toolkit.intact_reads import Decrypt, decrypt_intact, is_stored
 from ....storage.damaged_keys import original_key
 from ...access.leases.lease import LOCKDOWN_TIME_KEY
+from ...cluster.certificates import CA_KEY
 from ...identity.oidc_schedule import NAMED_KEY, with_new_pairs
 from ...mounts.layout import ENTITY_INDEX_KEY, NAMESPACES
 from ...namespaces.lost_mounts import MOUNT_ENTRY_KEY, can_return, detach_mount, detach_namespace
@@ -87,6 +89,9 @@ class Target(Protocol):
         """Return whether the owner consents to the older version of an entry that is not a secret or a certificate."""
 
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None: ...
+
+    def rewrite(self, storage: View, key: str, value: bytes) -> None:
+        """Change an entry that the current step has restored, before the server can use it."""
 
     async def run(self, key: str, step: Step) -> RepairResult | None:
         """Run ``step``, which replaces the entry at ``key``, atomically."""
@@ -195,14 +200,18 @@ class RepairEngine:
     async def _restore(self, storage: View, key: str, copy: bytes) -> bool:
         """Restore an intact copy. Returns whether it had leaked key pairs, which were replaced."""
         self._target.restore(storage, key, copy)
-        if not NAMED_KEY.fullmatch(key):
+        if not (NAMED_KEY.fullmatch(key) and await self._predates_lockdown(copy)):
             return False
+        self._target.rewrite(storage, key, await with_new_pairs(self._view.decrypt(key, copy)))
+        return True
+
+    async def _predates_lockdown(self, copy: bytes) -> bool:
+        """Return whether a ciphertext may be from before the last lockdown."""
         # A lockdown adds an encryption key before it records its time, so the terms tell the order without a clock.
         lockdown = await self._view.stored.get(LOCKDOWN_TIME_KEY)
-        if lockdown is None or (self._view.is_intact(LOCKDOWN_TIME_KEY, lockdown) and copy[_TERM] >= lockdown[_TERM]):
+        if lockdown is None:
             return False
-        storage.put(key, await with_new_pairs(self._view.decrypt(key, copy)))
-        return True
+        return not self._view.is_intact(LOCKDOWN_TIME_KEY, lockdown) or copy[_TERM] < lockdown[_TERM]
 
     async def _replace(self, key: str, stored: bytes, storage: View) -> RepairResult:
         if await revoke_lost_token(storage, self._view, key, self._now):
@@ -217,6 +226,8 @@ class RepairEngine:
             storage.put(key, b"")
             return RepairResult.REPAIRED
         risk, copy = await self._risks.of(self._view, key), self._target.older_copy(key)
+        if key == CA_KEY and await self._predates_lockdown(copy):  # Without a stored CA, the server creates one.
+            copy = b""
         older, is_mount = decrypt_intact(self._view.decrypt, key, copy), MOUNT_ENTRY_KEY.fullmatch(key)
         is_usable = older is not None and (not is_mount or await can_return(storage, key, older))
         if is_usable and (risk is Risk.DATA or self._target.allows_older(key, risk)):

@@ -93,6 +93,9 @@ class _RunningServer:
         if value:
             self.restored.add((key, ciphertext))
 
+    def rewrite(self, storage: View, key: str, value: bytes) -> None:
+        storage.put(key, value)
+
     async def run(self, key: str, step: Step) -> RepairResult | None:
         async def attempt(txn: Transaction) -> RepairResult | None:
             txn.replacing = key

@@ -86,6 +86,7 @@ class EntryRecovery:
         self._withholds_older = withholds_older
         self._writable = _SalvageView(salvage, barrier)
         self.view: UncachedView = self._writable
+        self._rewritten: dict[str, bytes] = {}
 
     def recover(self) -> None:
         salvage, snapshot, outcome = self._salvage, self._snapshot, self._outcome
@@ -110,6 +111,8 @@ class EntryRecovery:
             salvage.put(key, PLACEHOLDER)
         has_newer_writes = self._differs_from_snapshot({*lost, *missing, *outcome.results})
         asyncio.run(engine.replace([*lost, *missing]))
+        for key, value in self._rewritten.items():
+            self._writable.put(key, value)
         outcome.results |= engine.results
         outcome.names = asyncio.run(EntryNames.load(self.view))
         if has_newer_writes or engine.withheld:  # a restore would bring back the versions that the owner has rejected
@@ -142,6 +145,10 @@ class EntryRecovery:
     def restore(self, storage: View, key: str, ciphertext: bytes) -> None:
         self._salvage.put(key, ciphertext)
 
+    def rewrite(self, storage: View, key: str, value: bytes) -> None:
+        # Until the digest is checked, the exact copy must stay. Otherwise, every deleted entry would seem to be lost.
+        self._rewritten[key] = value
+
     async def run(self, key: str, step: Step) -> RepairResult | None:
         return await step(self._writable)
 
@@ -168,8 +175,7 @@ class EntryRecovery:
             salvage.lost_writes.append("the entries do not match their digest")
             # Unless a damaged or rewritten entry explains the difference, any entry may have vanished.
             results = self._outcome.results
-            has_only_keys = results and results.keys() <= {ROOT, HANDOVER, SHAMIR_KEY, RECOVERY_KEY}
-            if not (lost or has_only_keys or RepairResult.REBUILT in results.values()):
+            if not (lost or (results and results.keys() <= {ROOT, HANDOVER, SHAMIR_KEY, RECOVERY_KEY})):
                 salvage.gaps = [KeyRange()]
         if KeyRange() not in salvage.gaps:
             salvage.gaps = sorted({*salvage.gaps, *map(salvage.range_around, unconfirmed)})

@@ -7,6 +7,7 @@ from dataclasses import replace
 import pytest
 from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, StoreError
 from caveau.server.access.tokens import tokens
+from caveau.server.cluster.certificates import CA_KEY, ClusterCa
 from caveau.server.core import Core
 from caveau.server.identity import credentials
 from caveau.server.seal.init import initialize
@@ -335,3 +336,17 @@ async def test_a_repair_brings_back_no_oidc_key_pair_from_before_a_lockdown(serv
     assert len(await key_ids()) == 2
     assert copied & await key_ids() == (set() if has_leaked else copied)
     assert (await server.call("read", "identity/oidc/key/app")).data["algorithm"] == "ES256"
+
+
+@pytest.mark.parametrize("has_leaked", [True, False])
+async def test_a_repair_brings_back_no_cluster_ca_from_before_a_lockdown(server, has_leaked):
+    await lock_down(server)
+    await server.tenant.store.change({CA_KEY: (ca := ClusterCa.generate(server.clock.time()).dump())})
+    older = server.store.copy()
+    if has_leaked:
+        await lock_down(server)
+    await server.tenant.store.change({CA_KEY: ClusterCa.generate(server.clock.time()).dump()})
+    await damage(server, CA_KEY)
+    await repairs.verify(server)
+    await repairs.repair(server, **consent(older, CA_KEY))
+    assert await server.tenant.store.get(CA_KEY) == (None if has_leaked else ca)

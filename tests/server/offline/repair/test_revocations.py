@@ -27,6 +27,11 @@ async def repaired(stopped, directory, **options):
         yield server
 
 
+async def key_ids(server):
+    response = await server.call("read", "identity/oidc/.well-known/keys")
+    return {key["kid"] for key in (json.loads(response.body) if response.body else response.data)["keys"]}
+
+
 async def test_a_token_whose_mount_is_gone_is_revoked(tmp_path):
     async with on_disk("sqlite", tmp_path) as stopped:
         await add_user(stopped, "bob")
@@ -41,10 +46,6 @@ async def test_a_token_whose_mount_is_gone_is_revoked(tmp_path):
 
 
 async def test_an_oidc_key_from_before_a_lockdown_gets_new_pairs(tmp_path):
-    async def key_ids(server):
-        response = await server.call("read", "identity/oidc/.well-known/keys")
-        return {key["kid"] for key in (json.loads(response.body) if response.body else response.data)["keys"]}
-
     directory, snapshot = tmp_path / "data", tmp_path / "old.snap"
     async with on_disk("sqlite", directory) as stopped:
         await stopped.call("update", "identity/oidc/key/app", {"algorithm": "ES256"})
@@ -57,3 +58,24 @@ async def test_an_oidc_key_from_before_a_lockdown_gets_new_pairs(tmp_path):
     async with repaired(stopped, directory, snapshot=snapshot) as server:
         assert len(await key_ids(server) - leaked) == 2
         assert not await key_ids(server) & leaked
+
+
+async def test_an_exact_copy_of_a_leaked_oidc_key_brings_back_nothing_that_was_deleted(tmp_path):
+    directory, snapshot = tmp_path / "data", tmp_path / "old.snap"
+    async with on_disk("sqlite", directory) as stopped:
+        await stopped.call("update", "identity/oidc/key/app", {"algorithm": "ES256"})
+        await stopped.call("update", "identity/oidc/role/app", {"key": "app"})
+        await stopped.policy("gone", 'path "*" { capabilities = ["read"] }')
+        leaked = await key_ids(stopped)
+        await asyncio.to_thread(snapshot.write_bytes, await save(stopped))
+        entry = await stopped.store.get("namespaces/root/identity/oidc/key/app")
+    # Only the end of an entry is in the digest.
+    await asyncio.to_thread(lambda: overwrite(Location.find(directory).database, entry[-16:], bytes(16)))
+    async with on_disk("sqlite", directory, start=False) as restarted:
+        restarted.keys, restarted.root = stopped.keys, stopped.root
+        await restarted.unseal()
+        await lock_down(restarted)
+        await restarted.call("delete", "sys/policies/acl/gone")
+    async with repaired(restarted, directory, snapshot=snapshot) as server:
+        assert not await key_ids(server) & leaked
+        assert "gone" not in (await server.call("list", "sys/policies/acl")).data["keys"]
