@@ -122,7 +122,8 @@ class SnapshotAutoRoutes(RouteGroup):
         schedule = Schedule(**fields, options=values)
         schedule.target()  # validates the options
         # While the disk is mounted, a script that repeats local_mount_point="" must not make the schedule forget it.
-        gives_up_disk = "local_mount_point" in p.given and await schedules.retention.is_disk_missing(p.name)
+        clears_mount_point = "local_mount_point" in p.given and not p.local_mount_point
+        gives_up_disk = clears_mount_point and await schedules.retention.is_disk_missing(p.name)
         if p.given - {"name"} and schedules.is_in_effect(schedule) and not gives_up_disk:
             # A snapshot would displace an older one. The entry is written anyway, because it may be damaged.
             self.area.of(req).put(CONFIG_PREFIX + p.name, schedule.dump())

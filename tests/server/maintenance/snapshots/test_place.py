@@ -77,6 +77,15 @@ async def test_only_a_missing_disk_is_given_up_before_a_snapshot_has_failed(serv
     assert (await after(DAY) == hidden) == is_mounted
 
 
+async def test_repeating_the_mount_point_of_an_unplugged_disk_takes_no_snapshot(server, after, unplug, tmp_path):
+    await configure(server, local_mount_point=str(tmp_path / "out"))
+    await after(60)
+    await unplug()
+    await configure(server, local_mount_point=str(tmp_path / "out"))
+    await after(60)
+    assert not server.core.problems.current()
+
+
 async def test_two_spellings_of_a_directory_share_their_files(server, after, link):
     await configure(server, keep_latest=False, retain=1)
     await after(0)
