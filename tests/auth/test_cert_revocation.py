@@ -86,6 +86,16 @@ async def test_a_pinned_certificate_logs_in_while_its_ca_has_a_valid_certificate
     assert not await log_in(server, chain(leaf))
 
 
+async def test_an_expired_certificate_of_a_ca_does_not_hide_the_revocation_of_its_successor(server, root):
+    leaf = await write(server, "pki/issue/devices", common_name="laptop")
+    await write(server, "auth/cert/certs/devices", certificate=leaf["certificate"])
+    await write(server, "pki/root/generate/existing", common_name="Root", key_ref=root["key_id"], ttl="1h")
+    await write(server, f"pki/issuer/{root['issuer_id']}/revoke")
+    assert await log_in(server, chain(leaf))
+    server.clock.advance(3601)
+    assert not await log_in(server, chain(leaf))
+
+
 async def test_a_leased_certificate_outlives_an_expired_token_but_not_a_revoked_one(server):
     await write(server, "pki/roles/devices", **ROLE, generate_lease=True)
     await server.policy("issue", 'path "pki/issue/*" { capabilities = ["update"] }')
