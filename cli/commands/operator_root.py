@@ -129,6 +129,7 @@ def _decode_token(run: Invocation) -> int:
             f"{len(token)} != {len(key)}", 1
         )  # fmt: skip
     plain = bytes(a ^ b for a, b in zip(token, key, strict=True)).decode(errors="replace")
+    terminal.make_output_private()
     return run.print_field(plain, "token", "answer") if run.is_table else run.print_data({"token": plain})
 
 

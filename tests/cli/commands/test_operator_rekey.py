@@ -122,6 +122,13 @@ def test_other_users_cannot_read_the_file_that_receives_the_keys(caveau, owner, 
     assert unseals(owner, printed_keys(file.read_text()))
 
 
+def test_other_users_cannot_read_the_file_that_receives_a_decoded_root_token(caveau, tmp_path):
+    (file := tmp_path / "token").touch()
+    file.chmod(0o644)
+    assert run_into(file, caveau, "operator", "generate-root", "-decode=KQQNDQ4", "-otp=Hello").code == 0
+    assert (file.read_text(), file.stat().st_mode & 0o777) == ("aaaaa", 0o640)
+
+
 def test_a_verification_that_the_holders_have_requested_is_left_to_them(caveau, owner):
     result = caveau("operator", "rekey", start(caveau, "rekey", "-verify"), owner.key)
     assert "They are not valid yet" in " ".join(result.out.split())
