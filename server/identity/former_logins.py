@@ -48,13 +48,13 @@ class FormerLogins:
     async def named(self, view: ReadView, accessor: str, name: str, mount: MountEntry | None) -> list[Record]:
         """Return the records of a login. A damaged one has no owner, but its storage key names the former entity."""
         canonical, intact = mount.canonical_alias if mount else str.lower, IntactView(view)
-        records = await self._read(intact, login_key(accessor, name))
+        records = await self.by_key(intact, login_key(accessor, name))
         damaged = [["", path.rpartition("/")[2].partition("~")[0], accessor, name] for path in sorted(intact.skipped)]
         return [record for record in records if canonical(record[-1]) == canonical(name)] + damaged
 
     async def owned_by(self, view: ReadView, id_: str) -> list[Record]:
         keys = await view.list(f"{self._by_id}{id_}/")
-        return [record for key in keys for record in await self._read(view, key) if record[0] == id_]
+        return [record for key in keys for record in await self.by_key(view, key) if record[0] == id_]
 
     async def has_had_login(self, view: ReadView, entity_id: str) -> bool:
         """Return whether a login has ever left an entity, even if it belongs to another one now."""
@@ -67,6 +67,7 @@ class FormerLogins:
                     view.delete(f"{self._by_login}{key}/{child}")
             view.delete(f"{self._by_id}{id_}/{key}")
 
-    async def _read(self, view: ReadView, key: str) -> list[Record]:
+    async def by_key(self, view: ReadView, key: str) -> list[Record]:
+        """Return the records of all spellings with this ``login_key``."""
         values = [await view.get(f"{self._by_login}{key}/{id_}") for id_ in await view.list(f"{self._by_login}{key}/")]
         return [raw.decode().split("/", 3) for raw in values if raw]

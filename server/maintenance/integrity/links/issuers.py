@@ -5,6 +5,7 @@ from __future__ import annotations
 from .....framework.concurrency.cooperative_yield import CooperativeYield
 from .....framework.toolkit.intact_reads import IntactView
 from ....access.tokens.entry import LOGIN, TokenEntry, login_key
+from ....identity.former_logins import FormerLogins
 from ....identity.records import Entity
 from ....mounts.layout import token_namespace_prefix
 from ....mounts.mounts import stored_mounts
@@ -43,4 +44,7 @@ async def _is_mount_gone(entries: Entries, token: TokenEntry) -> bool:
     entity_key = f"{prefix}identity/entity/{token.entity_id}"
     if LOGIN not in token.extensions or (raw := await entries.intact(entity_key)) is None:
         return False
-    return token.extensions[LOGIN] not in {login_key(mount.accessor, alias.name) for alias in Entity.load(raw).aliases}
+    login = token.extensions[LOGIN]
+    former_names = [name for *_, name in await FormerLogins(prefix).by_key(view, login)]  # a token outlives its alias
+    names = [*(alias.name for alias in Entity.load(raw).aliases), *former_names]
+    return login not in {login_key(mount.accessor, name) for name in names}

@@ -214,6 +214,18 @@ async def test_a_token_whose_mount_is_gone_is_revoked_instead_of_linked(server, 
     assert not server.core.problems.of_kind("storage_index")
 
 
+@pytest.mark.parametrize("change", ["rename", "delete"])
+async def test_a_token_that_has_outlived_its_alias_is_linked_again(server, change):
+    token = await log_in(server, "bob")
+    (alias,) = (await data(server, f"identity/entity/id/{server.bob}"))["aliases"]
+    path = f"identity/entity-alias/id/{alias['id']}"
+    await (server.call("update", path, {"name": "robert"}) if change == "rename" else server.call("delete", path))
+    await forget(server, await only_key(server, "sys/lease/id/auth/"))
+    await verify(server)
+    assert [*(await repair(server)).values()] == ["repaired"]
+    assert await server.alive(token)
+
+
 @pytest.mark.parametrize("is_revoked", [True, False])
 async def test_a_token_without_the_link_from_its_parent_follows_that_parent(server, is_revoked):
     parent = await server.token(["root"], at="auth/token/create-orphan")
