@@ -17,7 +17,7 @@ from ..pki import certificate_builder, pem
 from ..pki.aia import Urls
 from ..pki.authorities import Issuer
 from ..pki.certificate_builder import CertificateTemplate, new_serial
-from ..pki.keypairs import check_key_type_and_bits, encode_private_key, generate
+from ..pki.keypairs import check_key_type_and_bits, encode_private_key, generate, reject_pss_key
 from ..pki.lifetimes import Lifetime
 from ..pki.signature_algorithms import algorithm, check_signature_bits
 from ..pki.x509_extensions import Extensions
@@ -44,6 +44,7 @@ async def check_config(config: Mapping[str, str]) -> dict[str, Any]:
         check_signature_bits(numbers["signature_bits"])
         render(config["common_name_template"], {"DisplayName": "token", "RoleName": "role"}, 0.0)
         ca_cert = pem.certificate(config["ca_cert"])
+        reject_pss_key(ca_cert)
         ca_key = await pem.private_key(config["ca_private_key"])
         if ca_cert.public_key() != ca_key.public_key():
             raise InvalidRequest("ca_private_key is not the key of ca_cert")

@@ -29,7 +29,7 @@ from ...framework.stored_record import from_stored, stored_fields, to_stored
 from . import pem
 from .aia import Urls
 from .der import public_key_bits
-from .keypairs import PrivateKey, PublicKey, key_type_and_bits, pkcs8
+from .keypairs import PrivateKey, PublicKey, key_type_and_bits, pkcs8, reject_pss_key
 from .lenient_der import PARSE_ERRORS, load_certificate
 from .signature_algorithms import is_signed_by
 
@@ -350,7 +350,7 @@ class Authorities:
         """Return a copy with these keys and issuers added or replaced (by ID).
 
         Issuers without a key are linked to a matching key, if the mount has one. If there is no default issuer, the
-        first issuer that gains a key becomes the default.
+        first issuer that gains a key becomes the default. Raises InvalidRequest if an issuer could not use its key.
         """
         keys = {**self.keys, **{item.id: item for item in new_keys}}
         issuers = {**self.issuers, **{item.id: item for item in new_issuers}}
@@ -360,6 +360,8 @@ class Authorities:
         old_signers = {id_ for id_, item in self.issuers.items() if item.key_id}
         # Issuers that gained a key in this change.
         new_signers = [id_ for id_, item in issuers.items() if item.key_id and id_ not in old_signers]
+        for id_ in new_signers:  # Without a private key, such an issuer only completes chains, which works.
+            reject_pss_key(issuers[id_].certificate)
         latest = [id_ for id_ in new_signers if id_ not in self.issuers]
         default = latest[-1] if self.follows and latest else self.default_issuer or next(iter(new_signers), "")
         return replace(

@@ -12,7 +12,7 @@ from ...framework.records import record_class
 from . import der
 from .aia import Urls
 from .authorities import Issuer
-from .keypairs import PrivateKey, PublicKey, check_key
+from .keypairs import PrivateKey, PublicKey, certifiable_key
 from .lenient_der import OriginalName, with_fields
 from .lifetimes import Lifetime
 from .names import Names
@@ -62,7 +62,7 @@ async def cross_sign(
     Raises InvalidRequest."""
     template = CertificateTemplate(
         original.subject,
-        check_key(original.public_key()),
+        certifiable_key(original),
         Lifetime(original.not_valid_before_utc.timestamp(), original.not_valid_after_utc.timestamp()),
         [(old.value, old.critical) for old in original.extensions if not isinstance(old.value, _ISSUER_EXTENSIONS)],
     )
@@ -79,7 +79,7 @@ async def extend_root(root: x509.Certificate, not_after: float, key: PrivateKey,
     lifetime = Lifetime(root.not_valid_before_utc.timestamp(), not_after)
     # An authority key identifier is optional in a root, and could refer to the old serial number.
     extensions = [(old.value, old.critical) for old in root.extensions if old.oid != x509.AuthorityKeyIdentifier.oid]
-    template = CertificateTemplate(root.subject, check_key(root.public_key()), lifetime, extensions)
+    template = CertificateTemplate(root.subject, certifiable_key(root), lifetime, extensions)
     return await run_signing(key, _sign, template, new_serial(), root.subject, extensions, key, algorithm)
 
 

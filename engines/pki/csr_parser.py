@@ -12,7 +12,7 @@ from cryptography.x509.oid import ExtensionOID, NameOID
 
 from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
-from .keypairs import PublicKey, check_key
+from .keypairs import PublicKey, certifiable_key
 from .lenient_der import PARSE_ERRORS, MalformedExtension, read_request
 from .names import Address, Names, OtherName, alternative_names, unique, unmap_ipv4, validate_uris
 from .signature_algorithms import is_signed_by
@@ -146,7 +146,7 @@ def parse_csr(der: bytes) -> SigningRequest:
     """Parse a CSR without verifying its signature. Raises InvalidRequest if it is malformed."""
     try:
         signed, name, extensions, envelope = read_request(der)
-        key = check_key(envelope.public_key())
+        key = certifiable_key(envelope)
     except PARSE_ERRORS:
         raise InvalidRequest(_MALFORMED_CSR_MESSAGE) from None
     extensions = [

@@ -97,22 +97,27 @@ class IssuanceBase(RevocationStore):
             raise InvalidRequest(f"unknown role: {name[:128]}")
         return role
 
+    async def _allowed_names(self, role: RoleFields, client: Client | None) -> tuple[Sequence[str], Sequence[str], str]:
+        """Return the role's domains and URI patterns with identity templates expanded, and the token's display name."""
+        domains: Sequence[str] = role.allowed_domains
+        uris: Sequence[str] = role.allowed_uri_sans
+        globs = role.allow_globs_in_identity_templates
+        if role.allowed_domains_template:
+            domains = await self._expand_identity_templates(role.allowed_domains, client, globs)
+        if role.allowed_uri_sans_template:
+            uris = await self._expand_identity_templates(role.allowed_uri_sans, client, globs)
+        return domains, uris, client.display_name if client else ""
+
+    async def without_forbidden_names(self, names: Names, role: RoleFields, client: Client | None) -> Names:
+        """Return ``names`` with a warning in place of each alternative name that ``role`` forbids for ``client``."""
+        return name_policy.without_forbidden(names, role, *await self._allowed_names(role, client))
+
     async def sign(
         self, storage: View, names: Names, key: PublicKey, role: RoleFields, issuer_ref: str, requested: Any,
         client: Client | None = None, *, exclude_common_name: bool = False,
     ) -> IssuedCertificate:  # fmt: skip
         """Issue a certificate for ``key`` with ``names``, if ``role`` allows them for ``client``."""
-        globs = role.allow_globs_in_identity_templates
-        domains = (
-            await self._expand_identity_templates(role.allowed_domains, client, globs)
-            if role.allowed_domains_template
-            else None
-        )
-        uris = (
-            await self._expand_identity_templates(role.allowed_uri_sans, client, globs)
-            if role.allowed_uri_sans_template
-            else None
-        )
+        allowed = await self._allowed_names(role, client)
         sans = names
         if not exclude_common_name or names.trusted_common_address in names.omitted:
             sans = names.with_common_name(is_for_servers=is_for_servers(role))
@@ -120,13 +125,7 @@ class IssuanceBase(RevocationStore):
             name_policy.check_ip_sans(replace(names, addresses=(address,)), role)
         if role.enforce_hostnames:
             sans = sans.without_invalid_hosts()
-        name_policy.check(
-            sans,
-            role,
-            role.allowed_domains if domains is None else domains,
-            role.allowed_uri_sans if uris is None else uris,
-            client.display_name if client else "",
-        )
+        name_policy.check(sans, role, *allowed)
         _check_role_allows_key(key, role)
         attributes, role_extensions = _role_subject_and_extensions(role)
         name = names.common_name

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from copy import copy
 from dataclasses import field
 from typing import Annotated
 
@@ -15,11 +14,10 @@ from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.vault_types import no_problem
 from . import pem, responses
-from .csr_parser import SigningRequest
 from .fields import CertificateFormatFields, LifetimeFields, NameFields, PathIssuer, SignatureFields, UsageFields
 from .issuance import IssuanceBase, IssuedCertificate, is_for_servers
 from .keypairs import PrivateKey, PublicKey, generate
-from .name_policy import ForbiddenAlternativeName, compare_alt_names
+from .name_policy import compare_alt_names
 from .names import Address, Names, authorize_sans, omission_warnings, requested_names
 from .role_fields import ALLOW_ALL, FIELDS, JSON, KEY_USAGE, RoleFields
 
@@ -97,23 +95,11 @@ class IssueRoutes(IssuanceBase):
         responses.check_format(p.format)
         role = await self.require_role(req.storage, p.role)
         csr = await self.parse_verified_csr(pem.request(p.csr))
-        try:
-            return await self._sign_request(req, p, role, csr)
-        except ForbiddenAlternativeName as error:
-            if not role.use_csr_sans or csr.names.has_sans:
-                raise
-            reason = str(error)
-        # With use_csr_sans, Vault ignores these parameters, so its clients can send names that the role forbids.
-        p = copy(p)
-        vars(p).update(alt_names="", ip_sans=[], uri_sans=[])
-        return await self._sign_request(req, p, role, csr, f"alt_names, ip_sans and uri_sans were ignored: {reason}")
-
-    async def _sign_request(
-        self, req: Request, p: Sign, role: RoleFields, csr: SigningRequest, *notes: str
-    ) -> Response:
-        """Issue a certificate for ``csr``. ``notes`` are added to the warnings."""
-        names, warnings = _merge_names(csr.names, requested_names(p), role)
-        warnings += notes
+        requested = requested_names(p)
+        if role.use_csr_sans and not csr.names.has_sans:
+            # Vault then ignores the names in the parameters, so its clients can send some that the role forbids.
+            requested = await self.without_forbidden_names(requested, role, req.client)
+        names, warnings = _merge_names(csr.names, requested, role)
         if not role.use_csr_sans:  # otherwise, Vault ignores alt_names
             compare_alt_names(p.alt_names, role)
         omitted: tuple[Address, ...] = ()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from functools import cache
 
+from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, mldsa, rsa
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
@@ -29,6 +30,7 @@ ML_DSA = (44, 65, 87)
 """Parameter sets of ML-DSA, the post-quantum signatures of FIPS 204. They take the place of key bits."""
 
 DEFAULT_BITS = {"rsa": 2048, "ec": 256, "mldsa": 44}
+PSS_KEY_MESSAGE = "keys of the type RSA-PSS are not supported: use an ordinary RSA key, which can also sign with PSS"
 
 
 def check_key_type_and_bits(key_type: str, bits: int) -> int:
@@ -110,6 +112,22 @@ def check_key(key: object, *, weak: bool = False) -> PublicKey:
     if isinstance(key, PublicKey):
         return key
     raise InvalidRequest("unsupported kind of key: use RSA, EC, Ed25519 or ML-DSA")
+
+
+def reject_pss_key(holder: x509.Certificate | x509.CertificateSigningRequest) -> None:
+    """Raise InvalidRequest if the key in ``holder`` is restricted to PSS signatures (RFC 4055).
+
+    The library loads such a key as an ordinary RSA key. OpenSSL would not pair a certificate for that with the private
+    key, and would reject its PKCS #1 v1.5 signatures.
+    """
+    if holder.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.RSASSA_PSS:
+        raise InvalidRequest(PSS_KEY_MESSAGE)
+
+
+def certifiable_key(holder: x509.Certificate | x509.CertificateSigningRequest) -> PublicKey:
+    """Return the key in ``holder`` for use in a new certificate. Raises InvalidRequest."""
+    reject_pss_key(holder)
+    return check_key(holder.public_key())
 
 
 def pkcs8(key: PrivateKey) -> bytes:

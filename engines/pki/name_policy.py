@@ -7,21 +7,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Sequence
+from dataclasses import replace
 from fnmatch import fnmatchcase
 
 from ...framework.errors import InvalidRequest
 from ...framework.formats.cidr import address_in
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
-from .names import HOST_LABEL, Names, alternative_names, email_address, host_name, ip_address, parse_other_sans
+from .names import HOST_LABEL, Address, Names, alternative_names, email_address, host_name, ip_address, parse_other_sans
 from .role_fields import RoleFields
 
 _GLOB_LABEL = r"(?!-)[a-z0-9-]*\*[a-z0-9-]*(?<!-)"
 _HOST_OR_GLOB = re.compile(rf"(?:{_GLOB_LABEL}\.)?{HOST_LABEL}(?:\.{HOST_LABEL})*", re.IGNORECASE | re.ASCII)
 _LOCAL_HOSTS = ("localhost", "*.localhost", "localdomain")
-
-
-class ForbiddenAlternativeName(InvalidRequest):
-    """The role does not allow a DNS name, email address, IP address or URI among the alternative names."""
 
 
 def check(
@@ -40,10 +37,10 @@ def check(
         raise InvalidRequest(f"common name {names.common_name[:256]} not allowed by this role")
     for host in names.hosts:
         if not is_name_allowed(host, role, domains, display_name):
-            raise ForbiddenAlternativeName(f"subject alternate name {host} not allowed by this role")
+            raise InvalidRequest(f"subject alternate name {host} not allowed by this role")
     for email in names.emails:
         if not is_name_allowed(email, role, domains, display_name):
-            raise ForbiddenAlternativeName(f"email address {email} not allowed by this role")
+            raise InvalidRequest(f"email address {email} not allowed by this role")
     if is_compared_with_vault() and not (role.allow_any_name or role.allow_glob_domains):
         for host in (names.common_name, *names.hosts):
             # Vault ignores letter case in a bare domain, but not in the suffix of a subdomain.
@@ -60,6 +57,36 @@ def check(
     ):
         if text and not any(fnmatchcase(text, _escape_glob(pattern)) for pattern in patterns):
             raise InvalidRequest(message.format(text[:128]))
+
+
+def without_forbidden(
+    names: Names, role: RoleFields, domains: Sequence[str], uri_patterns: Sequence[str], display_name: str
+) -> Names:
+    """Leave out the host names, e-mail addresses, IP addresses and URIs that ``check`` would reject, with a warning."""
+    names = names.without_invalid_hosts() if role.enforce_hostnames else names
+    texts = (*names.hosts, *names.emails)
+    forbidden: list[object] = [text for text in texts if not is_name_allowed(text, role, domains, display_name)]
+    forbidden += [address for address in names.addresses if not _is_address_allowed(address, role)]
+    forbidden += [uri for uri in names.uris if not _is_uri_allowed(uri, uri_patterns)]
+    warnings = [f"{str(name)[:256]!r} was left out: the role does not allow it" for name in forbidden]
+    omitted = set(forbidden)
+    return replace(
+        names,
+        hosts=tuple(host for host in names.hosts if host not in omitted),
+        emails=tuple(email for email in names.emails if email not in omitted),
+        addresses=tuple(address for address in names.addresses if address not in omitted),
+        uris=tuple(uri for uri in names.uris if uri not in omitted),
+        warnings=(*names.warnings, *warnings),
+    )
+
+
+def _is_address_allowed(address: Address, role: RoleFields) -> bool:
+    networks = role.allowed_ip_sans_cidr
+    return role.allow_ip_sans and (not networks or address_in(str(address), networks))
+
+
+def _is_uri_allowed(uri: str, patterns: Sequence[str]) -> bool:
+    return any(fnmatchcase(uri, _escape_glob(pattern)) for pattern in patterns)
 
 
 def _is_common_name_allowed(name: str, role: RoleFields, domains: Sequence[str], display_name: str) -> bool:
@@ -151,25 +178,25 @@ def _escape_glob(pattern: str) -> str:
 
 
 def check_ip_sans(names: Names, role: RoleFields) -> None:
-    """Raise ForbiddenAlternativeName if the role does not allow one of the requested IP SANs."""
+    """Raise InvalidRequest if the role does not allow one of the requested IP SANs."""
     if names.addresses and not role.allow_ip_sans:
-        raise ForbiddenAlternativeName(
+        raise InvalidRequest(
             f"IP Subject Alternative Names are not allowed in this role, but was provided via {names.source}"
         )
     for address in names.addresses:
-        if role.allowed_ip_sans_cidr and not address_in(str(address), role.allowed_ip_sans_cidr):
-            raise ForbiddenAlternativeName(f'the IP address "{address}" is not allowed in this role')
+        if not _is_address_allowed(address, role):
+            raise InvalidRequest(f'the IP address "{address}" is not allowed in this role')
 
 
 def _check_uris(names: Names, patterns: Sequence[str]) -> None:
-    """Raise ForbiddenAlternativeName unless every requested URI SAN matches one of the glob ``patterns``."""
+    """Raise InvalidRequest unless every requested URI SAN matches one of the glob ``patterns``."""
     if names.uris and not patterns:
-        raise ForbiddenAlternativeName(
+        raise InvalidRequest(
             f"URI Subject Alternative Names are not allowed in this role, but were provided via {names.source}"
         )
     for uri in names.uris:
-        if not any(fnmatchcase(uri, _escape_glob(pattern)) for pattern in patterns):
-            raise ForbiddenAlternativeName(
+        if not _is_uri_allowed(uri, patterns):
+            raise InvalidRequest(
                 f"URI Subject Alternative Names were provided via {names.source} which are not valid for this role"
             )
 

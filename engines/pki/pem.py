@@ -25,7 +25,7 @@ from ...framework.records import record_class
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
 from .der import first_value, signed_content
-from .keypairs import PrivateKey, check_key
+from .keypairs import PSS_KEY_MESSAGE, PrivateKey, check_key
 from .lenient_der import PARSE_ERRORS, load_certificate, load_crl
 
 MAX_PEM_LENGTH = 1 << 20
@@ -39,6 +39,7 @@ _CERTIFICATES = {"CERTIFICATE", "X509 CERTIFICATE", "TRUSTED CERTIFICATE"}
 _REQUESTS = {"CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"}
 _PKCS7_SIGNED_DATA_OID = asn1.encode_der(x509.ObjectIdentifier("1.2.840.113549.1.7.2"))
 """The OID that marks a PKCS #7 certificate chain. Windows saves such chains with the PEM label of one certificate."""
+_RSA_PSS_OID = asn1.encode_der(x509.PublicKeyAlgorithmOID.RSASSA_PSS)
 
 
 @record_class(frozen=True, slots=True)
@@ -194,6 +195,8 @@ def _parse_private_key(label: str, der: bytes, description: str) -> PrivateKey:
     """Parse a DER private key of a supported type, without the slow RSA consistency check. Raises InvalidRequest."""
     if label == "ENCRYPTED PRIVATE KEY":
         raise InvalidRequest(f"{description} is encrypted: remove its password first")
+    if _RSA_PSS_OID in der[:30]:  # The header of PKCS #8 names the type, which the loaded key does not show.
+        raise InvalidRequest(f"{description} cannot be used: {PSS_KEY_MESSAGE}")
     try:
         key = load_private_key(der)
     except (ValueError, TypeError, UnsupportedAlgorithm):

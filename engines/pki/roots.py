@@ -29,7 +29,7 @@ from .certificate_builder import CertificateTemplate
 from .fields import CertificateFormatFields, KeyFields, PathIssuer
 from .intermediates import subordinate_path_length
 from .issuers import describe_default_issuer, set_default
-from .keypairs import check_key
+from .keypairs import certifiable_key
 from .lifetimes import Lifetime, limit_to_issuer_expiry, parse_timestamp
 from .names import authorize_sans, omission_warnings
 from .signature_algorithms import algorithm
@@ -126,7 +126,7 @@ class RootRoutes(CaGenerationBase):
         if not p.certificate:
             raise InvalidRequest("certificate could not be PEM-decoded")
         certificate = pem.certificate(p.certificate)
-        check_key(certificate.public_key())
+        certifiable_key(certificate)
         candidate = Issuer("", "", certificate.public_bytes(Encoding.DER))
         if not pem.is_authority(certificate):
             raise InvalidRequest("given certificate is not a CA certificate")

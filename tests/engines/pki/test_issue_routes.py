@@ -130,13 +130,13 @@ async def test_role_decides_whether_csr_names_are_used(ca):
 @pytest.mark.parametrize(
     "forbidden", [{"alt_names": "b.example.com,c.test"}, {"ip_sans": "192.0.2.1"}, {"uri_sans": "spiffe://a"}]
 )
-async def test_one_forbidden_name_makes_a_role_that_uses_the_csr_ignore_all_requested_names(ca, forbidden):
+async def test_a_role_that_uses_the_csr_leaves_out_only_the_forbidden_requested_names(ca, forbidden):
     role = {"allowed_domains": "example.com", "allow_subdomains": True, "allow_ip_sans": False, "key_type": "any"}
     await ca.post("roles/csr", **role)
     params = {"csr": csr(), "alt_names": "b.example.com"} | forbidden
     response = await ca("update", "sign/csr", **params)
-    assert names_of(certificate(response.data)) == x509.SubjectAlternativeName([x509.DNSName("leaf.example.com")])
-    assert any("alt_names, ip_sans and uri_sans were ignored" in warning for warning in response.warnings)
+    assert [name.value for name in names_of(certificate(response.data))] == ["leaf.example.com", "b.example.com"]
+    assert sum("was left out: the role does not allow it" in warning for warning in response.warnings) == 1
     await ca.post("roles/own", **role, use_csr_sans=False)
     for path, request in (("sign/own", params), ("sign/csr", {"csr": csr(x509.DNSName("c.test"))})):
         with pytest.raises(InvalidRequest, match="allowed"):
