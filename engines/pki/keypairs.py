@@ -120,7 +120,8 @@ def reject_pss_key(holder: x509.Certificate | x509.CertificateSigningRequest) ->
     The library loads such a key as an ordinary RSA key. OpenSSL would not pair a certificate for that with the private
     key, and would reject its PKCS #1 v1.5 signatures.
     """
-    if holder.public_key_algorithm_oid == x509.PublicKeyAlgorithmOID.RSASSA_PSS:
+    algorithm = holder.public_key_algorithm_oid  # type: ignore[union-attr]  # the stubs omit it for a CSR
+    if algorithm == x509.PublicKeyAlgorithmOID.RSASSA_PSS:
         raise InvalidRequest(PSS_KEY_MESSAGE)
 
 
