@@ -38,7 +38,7 @@ class IssuedCertificate(NamedTuple):
     def has_only_names_of(self, params: Mapping[str, str]) -> bool:
         """Return whether the certificate has exactly the names that a request with ``params`` asks for."""
         lists = (params.get(name, "") for name in ("common_name", "alt_names", "ip_sans", "uri_sans"))
-        requested = {name.strip().lower() for names in lists for name in names.split(",")}
+        requested = {_normalized(name.strip()) for names in lists for name in names.split(",")}
         return _names(self.cert) == requested - {""}
 
 
@@ -73,7 +73,7 @@ class PemBundle:
 
         The certificate or its key must be in ``own``, the template's file. Many applications need a file for each.
         """
-        name, csr = params.get("common_name", "").lower(), params.get("csr", "")
+        name, csr = _normalized(params.get("common_name", "")), params.get("csr", "")
         return [
             IssuedCertificate(cert, self.key_of(cert))
             for cert in self.leaves
@@ -117,14 +117,21 @@ def _is_ca(cert: x509.Certificate) -> bool:
 
 
 def _names(cert: x509.Certificate) -> set[str]:
-    """Return the common name and the subject alternative names, in lower case."""
+    """Return the common name and the subject alternative names except those of ``other_sans``, normalized."""
     from cryptography import x509
 
     names = {str(attribute.value) for attribute in cert.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)}
     with suppress(x509.ExtensionNotFound):
         others = cert.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        names |= {str(name.value) for name in others}
-    return set(map(str.lower, names))
+        names |= {str(name.value) for name in others if not isinstance(name, x509.OtherName)}
+    return set(map(_normalized, names))
+
+
+def _normalized(name: str) -> str:
+    """Return one spelling for a name in a request and in the certificate, which has it in ASCII."""
+    from ..engines.pki.names import email_address, host_name, ip_address
+
+    return str(ip_address(name) or email_address(name) or host_name(name) or name).lower()
 
 
 def _csr_matches(csr: str, cert: x509.Certificate) -> bool:

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from cryptography.x509 import Certificate
 
 _ISSUING_PATH = re.compile(
-    r"(?P<mount>.+?)/(?:issuer/(?P<issuer>[^/]+)/|cel/)?(?:(?:issue|sign)/[^/]+|sign-verbatim(?:/[^/]+)?)"
+    r"(?P<mount>.+?)/(?:issuer/(?P<issuer>[^/]+)/|(?P<cel>cel/))?(?:(?:issue|sign)/[^/]+|sign-verbatim(?:/[^/]+)?)"
 )
 
 
@@ -100,7 +100,10 @@ class PkiCertificates:
             if candidate.cert not in taken and not _is_revoked(client, key, candidate)
             if (chain := _fetch_chain(client, key, candidate.cert, files)) is not None
         ]
-        if len(candidates) > 1:
+        # The template's names may have been edited. A CSR, a CEL role or a plugin can choose others than requested.
+        route = _ISSUING_PATH.fullmatch(key.path)
+        has_requested_names = route is not None and not route["cel"] and "csr" not in params
+        if has_requested_names or len(candidates) > 1:
             candidates = [candidate for candidate in candidates if candidate.has_only_names_of(params)]
         if len(candidates) != 1:
             return None

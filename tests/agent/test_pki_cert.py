@@ -186,3 +186,14 @@ def test_nothing_is_rendered_without_the_chain_while_the_server_fails(template):
     with template.caveau.failing(503, "a/issuer*"), pytest.raises(ClientError):
         template.fields()
     assert template.fields() == first
+
+
+@pytest.mark.parametrize(
+    "edit", [{}, {"alt_names": "Bücher.test,b.test"}, {"alt_names": ""}, {"ip_sans": "192.0.2.1"}], ids=str
+)
+def test_a_restart_replaces_the_certificate_only_if_its_names_were_edited(template, edit):
+    names = {"alt_names": "Bücher.test", "ip_sans": "2001:DB8:0::1"}
+    first = template.fields(**names)
+    template.file.write_text(first["Cert"] + first["Key"])
+    template.restart()
+    assert (template.fields(**names | edit)["Cert"] != first["Cert"]) == bool(edit)
