@@ -16,6 +16,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
+from ..framework.host.systemd import expand_unit_name
 from . import terminal
 
 _CONFIG_FILE = Path("/etc/caveau/caveau.hcl")
@@ -73,7 +74,7 @@ def _is_for_service(config_paths: Iterable[str | Path]) -> bool:
 
 def _directives() -> list[str]:
     """Return the lines of the service's unit and its drop-ins that set variables or credentials."""
-    text = _systemctl("cat", "caveau").stdout
+    text = expand_unit_name(_systemctl("cat", "caveau").stdout, "caveau")  # The temporary unit has another name.
     lines = [line for line in text.splitlines() if not line.lstrip().startswith(("#", ";"))]
     return [line for line in "\n".join(lines).replace("\\\n", " ").splitlines() if _DIRECTIVE.match(line)]
 

@@ -8,7 +8,8 @@ from caveau.tests.cli.setup.machine import Machine
 pytestmark = [pytest.mark.heavy, pytest.mark.peer]
 
 _FILES = {
-    "/etc/systemd/system/caveau.service": f"[Service]\nExecStart=/bin/true\nEnvironment=KEY={'ab' * 32}\n",
+    "/etc/systemd/system/caveau.service": "[Service]\nExecStart=/bin/true\nEnvironmentFile=/etc/%p/%N.%%N\n",
+    "/etc/caveau/caveau.%N": f"KEY={'ab' * 32}\n",
     "/etc/caveau/caveau.hcl": """
         storage "inmem" {}
         listener "tcp" { tls_disable = true }

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from ....cli import dotenv
 from ....framework.host.files import decode_file_text
+from ....framework.host.systemd import expand_unit_name
 from .command_files import compose_files, uses_compose
 from .errors import ProjectError
 from .project import FILE_NAME, File, Project
@@ -131,7 +132,8 @@ def _quadlet_reading(project: Project, file: File) -> Path | None:
         with suppress(OSError):
             for unit in filter(Path.is_file, sorted(directory.glob("*.container"))):
                 section = unit.read_text(errors="replace").partition("[Container]")[2].partition("\n[")[0]
-                names = re.findall(r"(?m)^EnvironmentFile *= *(.*\S)", section.replace("%h", os.path.expanduser("~")))
+                section = expand_unit_name(section, unit.stem).replace("%h", os.path.expanduser("~"))
+                names = re.findall(r"(?m)^EnvironmentFile *= *(.*\S)", section)
                 if any(os.path.realpath(directory / name) == str(path) for name in names):
                     return unit
     return None

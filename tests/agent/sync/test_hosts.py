@@ -86,3 +86,11 @@ def test_a_new_directory_is_private_unless_a_container_must_enter_it(host, volum
 def test_an_invisible_character_in_the_project_file_is_named(host):
     Path("caveau.toml").write_text(TABLE.replace('= ".env"', '=\u00a0".env"'))
     assert "line 2, column 7). Retype the character there, which is U+00A0 (no-break" in host.sync("add", code=2)
+
+
+@pytest.mark.parametrize(("unit", "code"), [("db", 2), ("web", 0)])
+def test_a_quadlet_can_name_its_env_file_after_itself(host, unit, code):
+    Path(f"{unit}.container").write_text("[Container]\nEnvironmentFile=%N.env\n")
+    host.sync("add", "-file=db.env", "secret/nas/app")
+    host.rotate("hunter 2")
+    assert ("db.container" in host.sync(code=code)) == bool(code)
