@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ipaddress
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
@@ -32,7 +33,11 @@ class AddressChange(NamedTuple):
     def keeps_old_address(self) -> bool:
         """Whether the old address still works, so that explicit settings that name it must stay as they are."""
         old, new = self.old, self.new
-        return old.url == new.url or (old.uses_own_ca and new.uses_own_ca and old.port == new.port)
+        if old.url == new.url:
+            return True
+        # If the machine lacks the new IP address, it is about to get that one in place of the old one.
+        moves = _is_ip_address(old.host) and any(map(_is_foreign_address, (old.host, new.host)))
+        return old.uses_own_ca and new.uses_own_ca and old.port == new.port and not moves
 
     @property
     def disconnects_machines(self) -> bool:
@@ -80,6 +85,23 @@ class AddressChange(NamedTuple):
             tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")
             tasks.append("Certificates that were already issued keep their CRL URL until they are renewed.")
         return tasks
+
+
+def _is_ip_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+def _is_foreign_address(host: str) -> bool:
+    """Return whether ``host`` is an IP address that none of this machine's interfaces has."""
+    import psutil
+
+    own = (entry.address.partition("%")[0] for entries in psutil.net_if_addrs().values() for entry in entries)
+    own_addresses = set(map(ipaddress.ip_address, filter(_is_ip_address, own)))
+    return _is_ip_address(host) and ipaddress.ip_address(host) not in own_addresses
 
 
 def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None:

@@ -64,6 +64,25 @@ def test_the_machines_that_must_join_again_are_named_before_the_change(tmp_path)
     assert "must join again: mediabox" in server.set_up("-proxy=https://caveau.example.com")
 
 
+@pytest.mark.parametrize(
+    ("old", "new", "must_join"),
+    [
+        ("10.255.254.1", "127.0.0.1", True),
+        ("10.255.254.1", "new.lan", True),
+        ("127.0.0.1", "10.255.254.1", True),
+        ("127.0.0.1", "new.lan", False),
+    ],
+)
+def test_machines_must_join_again_if_the_ip_address_changes(tmp_path, old, new, must_join):
+    server = HomeServer(tmp_path / "machine")
+    server.set_up(f"-name={old}", f"-port={free_port()}")
+    with server.running():
+        admin = server.admin()
+        admin.write("sys/auth/approle", {"type": "approle"})
+        admin.write("identity/machine", {"name": "mediabox"})
+    assert ("must join again: mediabox" in server.set_up(f"-new-name={new}")) == must_join
+
+
 def test_a_restore_without_the_external_certificate_uses_the_private_ca(tmp_path):
     pair, port = CertificateAuthority(tmp_path).issue("server", hosts=(HOST_NAME,)), free_port()
     old, new = HomeServer(tmp_path / "old"), HomeServer(tmp_path / "new")
