@@ -106,8 +106,9 @@ def _with_earlier_notes(project: Project, state: State, removed: State) -> State
 def _warn_about_copies(project: Project, changes: list[Change]) -> None:
     if project.compose:
         values = {pair for change in changes for pair in copies.secrets_in(change.file, change.new.data)}
+        delivered = {name for change in changes for name in change.delivered.names}
         with suppress(ProjectError):  # `_describe_updates` says that Compose does not work.
-            for warning in copies.describe_current(_as_service(project), values):
+            for warning in copies.describe_current(_as_service(project), values, delivered):
                 terminal.warn(warning)
 
 

@@ -65,9 +65,9 @@ def plan(
     return changes
 
 
-def with_reverted(project: Project, state: State, contents: Sequence[Content | None]) -> State:
-    """Record the files that need a repair. This precedes the plan, which an objection or an outage can prevent."""
-    reverted = dict(state.reverted)
+def with_edits(project: Project, state: State, contents: Sequence[Content | None]) -> State:
+    """Record the edits, whose undoing is a change. This precedes the plan, which an objection or outage can prevent."""
+    reverted, baselines = dict(state.reverted), dict(state.baselines)
     for file, content in zip(project.files, contents, strict=True):
         last = state.files.get(file.path)
         if not (content and last) or last.content == digest(content.data):
@@ -78,8 +78,13 @@ def with_reverted(project: Project, state: State, contents: Sequence[Content | N
             retired = state.retired.get(file.path, ())
             if names := {name for name, value in digests_of(values).items() if value in retired and name in last.names}:
                 reverted[file.path] = sorted(names.union(reverted.get(file.path, ())))
+            if (baseline := baselines.get(file.path)) and baseline.variables:
+                edits = differing(baseline.variables, digests_of(values)).intersection(baseline.variables)
+                baselines[file.path] = baseline._replace(edits=sorted(edits.union(baseline.edits)))
+    if (reverted, baselines) == (state.reverted, state.baselines):
+        return state
     # A repair restores the file of the last delivery, whose fingerprint would let the next pass skip the plan.
-    return state if reverted == state.reverted else state._replace(reverted=reverted, fingerprint="")
+    return state._replace(reverted=reverted, baselines=baselines, fingerprint="")
 
 
 def _plan_file(
@@ -122,8 +127,10 @@ def _plan_file(
     local_digests = digests_of(draft.local)
     rotated = differing(draft.base, digests_of(draft.remote))
     reverted = [name for name in baseline.edits if local_digests.get(name) in state.retired.get(file.path, ())]
-    # A service may have been started while the file had an old value, so its repair is a change like any other.
-    repaired = set(state.reverted.get(file.path, ())).difference(reverted)
+    # A service may have been started while the file had another value, so undoing an edit is a change like any other.
+    earlier_edits = state.baselines[file.path].edits if file.path in state.baselines else []
+    undone = set(earlier_edits).difference(baseline.edits)
+    repaired = set(state.reverted.get(file.path, ())).difference(reverted) | undone
     is_repaired = bool(repaired) if file.is_env else file.path in state.reverted
     # Putting a deleted file back, or denying other users, changes nothing for a service.
     is_rewritten = new != _closed(file, old) if old else last is None

@@ -90,12 +90,12 @@ class Update(NamedTuple):
 
 
 class Copy(NamedTuple):
-    """A secret's value that may be written out in a Compose file. ``value`` is the digest of the variable."""
+    """A secret's value that may be written out elsewhere in the project. ``value`` is the digest of the variable."""
 
     name: str
     value: str
     length: int
-    places: Sequence[str] = ()  # each a phrase that names a service and its variables
+    places: Sequence[str] = ()  # each a phrase that names variables and their service or file, or a container
 
 
 class State(NamedTuple):
@@ -128,7 +128,8 @@ class State(NamedTuple):
     start_times: Mapping[str, str] = {}
     started_since: Sequence[str] = ()  # the keys of the notes on containers that were created after the last change
     copies: Sequence[Copy] = ()
-    copies_basis: str = ""  # the digest of the Compose files in which the copies were last searched
+    copies_basis: str = ""  # the digest of the files in which the copies were last searched
+    copies_files: Sequence[str] = ()  # the env files and the files of Compose's secrets and configs among them
 
     @property
     def retired_values(self) -> set[str]:

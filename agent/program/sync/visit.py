@@ -29,7 +29,7 @@ from .compose.update import update_containers
 from .decisions import Memory, Outcome, Retry
 from .delivery import announce, deliver, directories_of, discard_staged, finish
 from .errors import Outage, ProjectError
-from .plan import plan, with_reverted
+from .plan import plan, with_edits
 from .processes import Processes, environment_without
 from .project import FILE_NAME, Project, load_project
 from .source import Source
@@ -115,7 +115,7 @@ class Visitor:
         contents, now = _read_files(project), time.monotonic()
         fingerprint = _fingerprint(project, revisions, contents)
         if fingerprint != state.fingerprint:
-            state = with_reverted(project, state, contents)
+            state = with_edits(project, state, contents)
         discard_staged(project)  # left by a crash before the commit
         # The report must also name the secrets that have not been delivered yet, to learn their revisions.
         delivered = {path: version for path, version in state.versions.items() if version.number}

@@ -15,6 +15,8 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
+from caveau.agent.program.sync.errors import Outage
+from caveau.agent.program.sync.source import Source
 from caveau.agent.program.sync.target import Target
 from caveau.cli import dotenv
 from caveau.tests.agent.sync.conftest import files_with, runs
@@ -273,3 +275,23 @@ def test_an_unused_compose_file_may_be_writable_for_others(host, options):
     Path("caveau.toml").write_text(f'command = {command}\n[[file]]\npath = ".env"\nsecret = "secret/nas/app"')
     host.sync("add")
     assert "hunter1" in Path(".env").read_text()
+
+
+@pytest.mark.parametrize("is_offline", [False, True])
+@pytest.mark.parametrize("way", ["delete", "retype"])
+def test_undoing_an_edit_of_the_secrets_variable_runs_the_command(host, monkeypatch, way, is_offline):
+    host.add_project()
+    delivered = ENV.read_text()
+    for text, expected_runs in ((delivered + "OWN=1\n", 1), (delivered.replace("hunter1", "typed"), 2)):
+        ENV.write_text(text)
+        with monkeypatch.context() as patch:
+            if is_offline:
+                patch.setattr(Source, "read", Mock(side_effect=Outage("The server is sealed.")))
+            host.sync(code=2 * is_offline)
+        if way == "delete":
+            ENV.unlink()
+        else:
+            ENV.write_text(delivered)
+        host.sync()
+        host.sync()
+        assert (runs(), host.statuses()) == (expected_runs, ["current"])

@@ -177,6 +177,15 @@ class Model(NamedTuple):
         """Return whether Compose copies one of these variables into a service's containers as a file."""
         return any(resource.get("environment") in variables for resource in self._resources(name, "secrets", "configs"))
 
+    def env_files_of(self, name: str) -> list[str]:
+        """Return a service's ``env_file`` entries, which only the model as written has."""
+        entries = self.service(name).get("env_file") or []
+        entries = [entries] if isinstance(entries, str) else entries
+        return [entry if isinstance(entry, str) else entry.get("path", "") for entry in entries]
+
+    def secret_files_of(self, name: str) -> list[str]:
+        return [resource["file"] for resource in self._resources(name, "secrets", "configs") if resource.get("file")]
+
     def mounts(self, container: Container, path: Path, ignored_above: Path | None) -> bool:
         """Return whether a container mounts a file or a directory that contains it, unless that is above another."""
         resources = self._resources(container.service, "secrets", "configs", "volumes")

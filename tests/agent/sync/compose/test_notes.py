@@ -226,3 +226,18 @@ def test_an_update_that_release_0_8_began_is_completed(host, start, step):
     assert "notes" not in json.loads(Record.all()[0].path.read_text())
     host.sync()
     assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
+
+
+@pytest.mark.parametrize("was_applied", [False, True])
+def test_an_undone_edit_is_reported_only_if_a_container_has_it(host, start, was_applied):
+    before, delivered = start({"db": service(environment={"PW": "${PW}"})}), Path(".env").read_text()
+    Path(".env").write_text(delivered.replace("hunter1", "typed"))
+    if was_applied:
+        docker("compose", "up", "-d")
+    host.sync()
+    Path(".env").write_text(delivered)
+    output = host.sync(code=2 * was_applied)
+    if was_applied:
+        follow_advice(output)
+        host.sync()
+    assert (inside("db"), host.statuses(), running() != before) == ("hunter1", ["current"], was_applied)
