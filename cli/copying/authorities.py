@@ -6,9 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...server.maintenance.apply.api import ApiError
+from .owner import CONFIGURATION_PATH
 from .servers import Data, Mount, NotCopied, ServerPair
-
-_CONFIGURATION_PATH = "sys/config/state/sanitized"
 
 
 async def import_pki(servers: ServerPair, mount: Mount) -> None:
@@ -27,7 +26,7 @@ async def import_pki(servers: ServerPair, mount: Mount) -> None:
             certificate = (await servers.read_source(f"{mount.path}/issuer/{issuer}"))["certificate"]
             servers.ids.add(issuer, await _import_pem(servers, mount, certificate, "issuers"))
     # With default_follows_latest_issuer, an import changes the default.
-    if await _must_keep_default(servers, mount, setting, await servers.read_target(setting_path)):
+    if _must_keep_default(servers, mount, setting, await servers.read_target(setting_path)):
         await servers.write_if_changed(setting_path, setting)
     for issuer in issuers:  # a second pass, because an issuer's chain can refer to other issuers
         with servers.record_errors(f"{mount.path}/issuer/{issuer}"):
@@ -42,32 +41,28 @@ async def import_pki(servers: ServerPair, mount: Mount) -> None:
 async def copy_pki_default_issuer(servers: ServerPair, mount: Mount, path: str) -> None:
     """Copy the default issuer setting, unless the new server's clients would then reject its next TLS certificate."""
     wanted = await servers.read_source(path)
-    if not await _must_keep_default(servers, mount, await servers.read_target(path), wanted):
+    if not _must_keep_default(servers, mount, await servers.read_target(path), wanted):
         await servers.copy(path)
     elif wanted.get("default"):
         raise NotCopied(
             "the new server keeps its default issuer, because its own TLS certificate comes from that CA. The copied "
-            "roles therefore issue from that CA too, unless they name an issuer. To use the old server's CA for a "
+            "roles therefore issue from that CA too, unless they name an issuer. The old server's CA has its "
+            f"revocations in {mount.path}/issuer/{wanted['default']}/crl/der, and not in {mount.path}/crl, so point "
+            "the clients that check them there. To use that CA for a "
             f"role, run after the last copy: caveau patch {mount.path}/roles/NAME issuer_ref={wanted['default']}"
         )
 
 
-async def _must_keep_default(servers: ServerPair, mount: Mount, before: Data, after: Data) -> bool:
+def _must_keep_default(servers: ServerPair, mount: Mount, before: Data, after: Data) -> bool:
     """Return whether a change of ``config/issuers`` replaces the issuer of one of the new server's own listeners."""
-    if servers.namespace or not before.get("default") or before["default"] == after.get("default"):
+    if not before.get("default") or before["default"] == after.get("default"):
         return False
-    try:
-        listeners = (await servers.read_target(_CONFIGURATION_PATH)).get("listeners") or ()
-    except ApiError as error:
-        if error.status != 403:
-            raise
+    if servers.owner.ca_mounts is None:
         servers.warnings.append(  # A token for only this mount is enough to copy it.
-            f"{mount.path} gets another default issuer. The token may not read {_CONFIGURATION_PATH}, so check "
+            f"{mount.path} gets another default issuer. The token may not read {CONFIGURATION_PATH}, so check "
             "yourself that the new server's own TLS certificate does not come from that mount."
         )
-        return False
-    sources = {str((listener.get("config") or {}).get("tls_acme_ca_directory")).strip("/") for listener in listeners}
-    return mount.path in sources
+    return servers.owner.has_mount(mount.path)
 
 
 async def _import_pem(servers: ServerPair, mount: Mount, pem: str, kind: str) -> str:

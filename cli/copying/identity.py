@@ -71,7 +71,16 @@ async def _sync_group(servers: ServerPair, path: str) -> None:
     if (await servers.read_target(servers.ids.translate(path)))["type"] != group["type"]:
         raise NotCopied(f"the group {group['name']!r} has another type on the new server. Delete it there")
     members = () if group["type"] == "external" else ("member_entity_ids", "member_group_ids")
-    await _sync_fields(servers, path, group, {name: group.get(name) or [] for name in members})
+    fields = {name: group.get(name) or [] for name in members}
+
+    def is_owners(id: str) -> bool:
+        return servers.ids.translate(id) in servers.owner.ids
+
+    if not is_owners(group["id"]) and any(is_owners(id) for ids in fields.values() for id in ids):
+        # The policies of a group can also take access away.
+        servers.report(f"identity/group/name/{group['name']}", "the new server's administrator is not made a member")
+        fields = {name: [id for id in ids if not is_owners(id)] for name, ids in fields.items()}
+    await _sync_fields(servers, path, group, fields)
 
 
 async def _sync_fields(servers: ServerPair, path: str, holder: Data, others: Data) -> None:
@@ -79,9 +88,11 @@ async def _sync_fields(servers: ServerPair, path: str, holder: Data, others: Dat
     spelled out.
     """
     fields = {"metadata": holder.get("metadata") or {}, "policies": holder.get("policies") or [], **others}
-    await servers.write_if_changed(
-        servers.ids.translate(path), servers.ids.translate_data(fields) | {"name": holder["name"]}
-    )
+    kind = path.split("/")[1]
+    with servers.record_errors(f"identity/{kind}/name/{holder['name']}"):
+        await servers.write_if_changed(
+            servers.ids.translate(path), servers.ids.translate_data(fields) | {"name": holder["name"]}
+        )
 
 
 async def _copy_aliases(servers: ServerPair, kind: str) -> None:
@@ -89,6 +100,7 @@ async def _copy_aliases(servers: ServerPair, kind: str) -> None:
     folder = f"identity/{kind}-alias/id"
     old_aliases, new_aliases = await servers.old.list(folder), await servers.new.list(folder)
     new_ids = {(alias["mount_accessor"], alias["name"]): id for id, alias in new_aliases.items()}
+    new_ids_in_any_case = {(accessor, name.lower()): id for (accessor, name), id in new_ids.items()}
 
     async def copy(path: str) -> None:
         old_id = path.rpartition("/")[2]
@@ -98,6 +110,8 @@ async def _copy_aliases(servers: ServerPair, kind: str) -> None:
         if kind == "entity":
             alias |= servers.ids.translate_data({"custom_metadata": old.get("custom_metadata") or {}})
         new_id = new_ids.get((alias["mount_accessor"], alias["name"]), "")
+        if not new_id and (twin := new_ids_in_any_case.get((alias["mount_accessor"], alias["name"].lower()))):
+            servers.check_owner(f"{folder}/{twin}", {})  # Creating it could move the alias of the other spelling.
         if new_id:
             servers.ids.add(old_id, new_id)
             if differs(alias, new_aliases[new_id]):
@@ -137,6 +151,8 @@ async def _report_extra_aliases(servers: ServerPair, kind: str, old_aliases: Map
     expected = {(owner, accessor, name.lower()) for owner, accessor, name in expected}
     for id, alias in (await servers.new.list(f"identity/{kind}-alias/id")).items():
         owner = alias["canonical_id"]
+        if servers.owner.has(owner):
+            continue
         if owner in names and (owner, alias["mount_accessor"], alias["name"].lower()) not in expected:
             servers.report(
                 f"identity/{kind}/name/{names[owner]}",

@@ -34,14 +34,16 @@ async def list_leftovers(servers: ServerPair, folder: str) -> None:
 async def list_shared_leftovers(servers: ServerPair, mounts: Collection[str]) -> None:
     """Record the ``mounts`` that only the new server has, and its own objects that belong to no mount."""
     for path in mounts:
-        servers.report_leftover(f"{path}/")
+        if not servers.owner.has_mount(path):
+            servers.report_leftover(f"{path}/")
     for folder in _SHARED_FOLDERS:
         with servers.record_errors(folder):
             await list_leftovers(servers, folder)
     for kind in ("entity", "group"):
         copied_ids = {servers.ids.translate(id) for id in await servers.old.list(f"identity/{kind}/id")}
+        expected_ids = copied_ids | servers.owner.ids
         for id, info in (await servers.new.list(f"identity/{kind}/id")).items():
-            if id not in copied_ids and not await _is_from_login(servers, id, info["name"]):
+            if id not in expected_ids and not await _is_from_login(servers, id, info["name"]):
                 servers.report_leftover(f"identity/{kind}/name/{info['name']}")
 
 

@@ -14,6 +14,7 @@ from functools import partial
 from ...server.identity.mfa_records import PERSONAL_AUTH_TYPES
 from ...server.maintenance.apply.api_schema import ApiSchema
 from ...server.maintenance.apply.fingerprints import Fingerprints
+from ..values import encode_json
 from .servers import Data, NotCopied, ServerPair, differs
 
 METHODS_PATH = "identity/mfa/method"
@@ -170,6 +171,11 @@ async def _copy_enforcement(servers: ServerPair, name: str, auth_types: Collecti
                 f"{_ADMIN_GENERATE_PATH}, or"
                 " delete the rule"
             )
+    if not rule.get("with_key_only") and servers.owner.is_covered_by(rule) and differs(rule, existing):
+        raise NotCopied(
+            "the new server's administrator could no longer log in without a second factor. Set one up for them, "
+            f"write this enforcement yourself, and copy again. Its fields are {encode_json(rule)}"
+        )
     await servers.write_if_changed(path, rule)
 
 
@@ -207,7 +213,8 @@ async def _copy_totp_keys(servers: ServerPair) -> None:
                 await _copy_totp_key(servers, method, entity)
     _, new_users = await two_factor_status(servers)
     for entity in names.keys() - {entity for _, entity in users}:
-        if (new_users or {}).get(servers.ids.translate(entity), {}).get("has_app"):
+        new_id = servers.ids.translate(entity)
+        if (new_users or {}).get(new_id, {}).get("has_app") and not servers.owner.has(new_id):
             servers.report(f"identity/entity/name/{names[entity]}", "it has a TOTP key only on the new server")
 
 
@@ -218,6 +225,7 @@ async def _copy_totp_key(servers: ServerPair, method: str, entity: str) -> None:
     """
     key = (await servers.read_raw(f"{_TOTP_KEYS_PATH}/{method}/{entity}"))["key"]
     ids = {"method_id": servers.ids.translate(method), "entity_id": servers.ids.translate(entity)}
+    servers.check_owner(_ADMIN_GENERATE_PATH, ids)
     fingerprints = Fingerprints(servers.new)
     fingerprint = {f"{_ADMIN_GENERATE_PATH} {ids['method_id']} {ids['entity_id']}": {"key": key}}
     if await servers.new.write(_ADMIN_GENERATE_PATH, {**ids, "key": key}):  # empty if it already has a key

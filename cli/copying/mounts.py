@@ -131,7 +131,7 @@ _WRITE_ONLY_FIELDS: Final = {
     "ldap/config": _LDAP_SECRETS,
     "nomad/config/access": _CONSUL_NOMAD_SECRETS,
     "openldap/config": _LDAP_SECRETS,
-    "totp/keys/{}": _WriteOnlyFields("account_name", {"key": "key"}, "key"),
+    "totp/keys/{}": _WriteOnlyFields("", {"key": "key"}, "key"),
     "auth/aws/config/client": _WriteOnlyFields("access_key", {"secret_key": "secret_key"}),
     "auth/azure/config": _WriteOnlyFields("client_id", {"client_secret": "client_secret"}),
     "auth/gcp/config": _WriteOnlyFields("client_email", {"credentials": "credentials"}),
@@ -273,6 +273,12 @@ async def _copy_approle(servers: ServerPair, mount: Mount, path: str) -> None:
         raise NotCopied("its local_secret_ids cannot be changed. Delete it on the new server, and copy again")
 
 
+async def _copy_pki_feature(servers: ServerPair, mount: Mount, path: str) -> None:
+    """Copy a feature's settings, unless that would turn it off for the CA that the new server has set up for itself."""
+    if not servers.owner.has_mount(mount.path) or (await servers.read_source(path)).get("enabled"):
+        await servers.copy(path, partial(_to_request, path.replace(mount.path, mount.kind, 1)))
+
+
 async def _copy_aws_auth_config(servers: ServerPair, mount: Mount) -> None:
     """Copy the certificates and tidy settings of an AWS auth method, which the generic listing misses."""
     names = await servers.list_source(f"{mount.path}/config/certificates")
@@ -292,6 +298,8 @@ async def _copy_crl(servers: ServerPair, mount: Mount, path: str) -> None:
 
 _CUSTOM_COPIERS: Final[dict[str, Copy]] = {
     "database/config/{}": _copy_database,
+    "pki/config/acme": _copy_pki_feature,
+    "pki/config/auto-tidy": _copy_pki_feature,
     "pki/config/issuers": copy_pki_default_issuer,
     "ssh/config/ca": check_ssh_ca,
     "ssh/config/issuers": copy_ssh_default_issuer,

@@ -16,10 +16,11 @@ from ...server.mounts.mounts import with_alias_case
 from ..http_api import HttpApi
 from .grants import copy_grants
 from .identity import copy_identity, map_identity_ids
-from .leftovers import list_shared_leftovers
+from .leftovers import list_leftovers, list_shared_leftovers
 from .login_mfa import copy_login_mfa
 from .mounts import copy_authorities, copy_mount
 from .oidc import copy_oidc
+from .owner import find_owner
 from .plugins import copy_plugins
 from .policy_features import reductions
 from .remaining import copy_remaining
@@ -42,6 +43,8 @@ async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> Non
 
     Everything that gets a new ID comes first, in all namespaces, because a policy can name any of these IDs.
     """
+    copies_access = not only or any(path.startswith("auth/") for path in only)
+    servers.owner = await find_owner(servers.old, servers.new, copies_access=copies_access)
     namespaces = await _copy_objects_with_ids(servers, only)
     for namespace in namespaces:
         with nullcontext() if namespace.servers is servers else namespace.servers.record_errors(""):
@@ -50,6 +53,7 @@ async def copy_namespace(servers: ServerPair, only: Collection[str] = ()) -> Non
         with servers.step("quotas"):  # last, because quotas would slow down the copy
             for kind in ("rate-limit", "lease-count"):
                 await servers.copy_each(servers.copy, servers.walk_source(f"sys/quotas/{kind}"))
+                await list_leftovers(servers, f"sys/quotas/{kind}")
 
 
 async def _copy_objects_with_ids(servers: ServerPair, only: Collection[str] = ()) -> list[_Namespace]:
@@ -182,7 +186,10 @@ async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data
         await servers.send(enable_path, mount | {"config": config})
         has_lockout = config.pop("user_lockout_config", None)  # Vault accepts it only when the mount is tuned
         actual = await servers.read_target(tune_path)
-        if "case_sensitive_alias" in (mount.get("config") or {}).keys() - config.keys() - actual.keys():
+        # Without a choice, Caveau rejects a name that differs from an alias only in case. That protects against names
+        # from outside, but role IDs are random, or set by an administrator.
+        is_unchosen = "case_sensitive_alias" in (mount.get("config") or {}).keys() - config.keys()
+        if is_unchosen and "case_sensitive_alias" not in actual and _mount_type(mount) != "approle":
             config["case_sensitive_alias"] = True  # to report it as dropped, because the new server ignores case
         await servers.verify(tune_path, config, actual, partial(servers.new.delete, enable_path))
         if not has_lockout:
@@ -195,7 +202,11 @@ async def sync_mount(servers: ServerPair, path: str, mount: Data, existing: Data
         settings.pop("token_type", None)  # the token auth method does not allow tuning it
     if not (mount.get("config") or {}).get("default_lease_ttl"):
         settings.pop("default_lease_ttl", None)  # the server's default, which can exceed the mount's maximum
+    if servers.owner.has_mount(path):  # This setting shows the owner's login form, so it is neither written nor listed.
+        settings.pop("listing_visibility", None)
+        source.setdefault("listing_visibility", None)
     if has_other_settings(settings, actual):
+        servers.check_owner(path, {})
         # User lockout settings are read and written under different names.
         lockout = {
             name.removeprefix("user_"): value for name, value in settings.items() if name.startswith(_LOCKOUT_PREFIX)

@@ -82,6 +82,8 @@ async def _copy_headers(servers: ServerPair) -> None:
                         for server in (servers.old, servers.new)]  # fmt: skip
             if old != new:
                 await servers.send(path, {"values": old})
+    with servers.record_errors("sys/config/ui/headers"):
+        await list_leftovers(servers, "sys/config/ui/headers")
     path = "sys/config/auditing/request-headers"
     existing = (await servers.read_target(path)).get("headers") or {}
     for name, settings in ((await servers.read_source(path)).get("headers") or {}).items():

@@ -17,6 +17,7 @@ from .. import values
 from ..http_api import HttpApi
 from . import dropped
 from .caveau_storage import read_as_vault, to_caveau_prefix
+from .owner import Owner
 
 UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
 _SERVER_MANAGED_FIELDS = ("version", "modified")  # set by the server, for policies
@@ -30,6 +31,13 @@ RequestConverter = Callable[[Data], Data]
 
 class NotCopied(Exception):
     """An object cannot be copied, or only in part. The message gives the reason."""
+
+
+class OwnerNeedsIt(NotCopied):
+    """An object is not copied, because that could lock out the owner of the new server."""
+
+    def __init__(self) -> None:
+        super().__init__("it would change how the administrator logs in to the new server, or what they may do there")
 
 
 class RestrictionLost(NotCopied):
@@ -110,6 +118,7 @@ class ServerPair:
         self.allow_lost_restrictions = allow_lost_restrictions
         self.may_export = may_export
         self.ids = IdMap()
+        self.owner = Owner()  # The objects of a child namespace never concern the owner.
         self.written: list[str] = []
         self.visited: set[str] = set()  # paths read from the old server in this namespace
         self.problems: list[str] = []
@@ -172,9 +181,24 @@ class ServerPair:
 
         Use this for actions, and for data that is stored verbatim, such as secrets.
         """
+        self.check_owner(path, data)
         response, _ = await self.new.send(path, data)
         self.written.append(path)
         return response
+
+    def check_owner(self, path: str, data: Data) -> None:
+        """Raise NotCopied if a write would change the owner's access, or give it to somebody who did not have it."""
+        if self.owner.is_changed_by(path, data):
+            raise OwnerNeedsIt
+        if not (policies := ", ".join(self.owner.assigned_by(path, data))):
+            return
+        reason = f"the policy {policies} belongs to the new server's administrator, and keeps its own rules"
+        if not self.allow_lost_restrictions:
+            raise NotCopied(
+                f"it could be more permissive on the new server, because {reason}. Give the old server's policy "
+                "another name, or use -allow-lost-restrictions"
+            )
+        self.report(path, f"it may be more permissive on the new server, because {reason}")
 
     async def write_verified(
         self,
@@ -319,7 +343,8 @@ class ServerPair:
         self.problems.append(f"{self.namespace}{path}: {problem}")
 
     def report_leftover(self, path: str) -> None:
-        self.leftovers.append(f"{self.namespace}{path}")
+        if not self.owner.has(path.partition(": ")[0]):  # The list advises deleting what it names.
+            self.leftovers.append(f"{self.namespace}{path}")
 
     @contextmanager
     def record_errors(self, path: str) -> Iterator[None]:

@@ -51,7 +51,9 @@ def test_a_server_without_the_setting_ignores_case(caveau, connect):  # noqa: F8
 @pytest.mark.peer
 def test_a_copy_to_such_a_server_reports_the_mounts_that_change(caveau, connect):  # noqa: F811
     with caveau_server() as old_server, bao_server() as new_server:
-        enable(connect(old_server, new_server)[0], CHOICES)
+        enable(old := connect(old_server, new_server)[0], CHOICES)
+        old.write("sys/auth/sso", {"type": "jwt"})
         lines = caveau("operator", "copy", f"-from={old_server.address}").err.splitlines()
         reported = {name for name in CHOICES for line in lines if f"auth/{name}/" in line and "case_sensitive" in line}
-        assert reported == {"open", "exact"}
+        assert reported == {"exact"}
+        assert any("auth/sso/" in line and "case_sensitive" in line for line in lines)

@@ -49,7 +49,6 @@ def connect(running, caveau, monkeypatch):
 def test_a_changed_approle_is_copied_again_to_openbao(connect):
     old, new, copy = connect(to_bao=True)
     old.write("sys/auth/approle", {"type": "approle"})
-    copy("auth/approle")  # OpenBao lacks one of the mount's settings.
     for ttl in (60, 120):
         old.write("auth/approle/role/web", {"token_ttl": ttl})
         assert copy("auth/approle")[::2] == (0, "")
