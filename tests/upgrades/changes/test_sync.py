@@ -112,14 +112,15 @@ def test_root_can_use_the_home_of_a_user_and_see_that_users_status(sync, tmp_pat
 def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(release, host, sync, tmp_path):
     assert sync("add", "secret/nas/app")
     subprocess.run([*release.command, "exec", "-machine=nas", "-secret=secret/nas/app", "--", "true"], check=True)
-    (copy,) = tmp_path.glob("machines/nas/offline/*")
+    copies = list(tmp_path.glob("machines/nas/offline/*"))
     with host.server.failing():
         sync()
-    assert copy.exists()
+    assert copies
+    assert all(copy.exists() for copy in copies)
     host.caveau("machine", "remove", "nas")
     sync()
     with release.fixed():
-        assert not copy.exists()
+        assert not any(copy.exists() for copy in copies)
 
 
 def test_a_file_returns_to_an_emptied_tmpfs_but_not_to_an_empty_mount_point(release, sync):
