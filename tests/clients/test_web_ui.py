@@ -308,7 +308,7 @@ def test_unsaved_input_survives_session_expiry_and_concurrent_changes(chromium, 
     chromium.click("Delete")
     chromium.wait_for_text("Delete this secret")
     chromium.click("Delete")
-    chromium.wait_for_text("so it was not deleted.")
+    chromium.wait_for_text("so nothing was done.")
     assert secrets.read_secret_version("app", raise_on_deleted_version=False, **both)["data"]["data"] == {"user": "eve"}
 
 

@@ -128,14 +128,20 @@ export interface RequestOptions {
 /** A value for `hiddenWarnings`. */
 export const ALL_WARNINGS = /^/;
 
+/** The POST requests that change nothing that the user could check. */
+const READS_AND_LOGINS =
+  /^sys\/(capabilities-self|wrapping\/lookup|leases\/lookup|control-group\/request|mfa\/validate)$|^auth\/.*\/(login|lookup)\b/;
+
 /** Explain why a request got no response. A proxy's redirect to its login page looks like a network error to `fetch`. */
-async function explainNetworkError(): Promise<string> {
+async function explainNetworkError(method: string, path: string): Promise<string> {
   const probe = await fetch(`${BASE_URL}/v1/sys/seal-status`, { redirect: "manual", cache: "no-store" }).catch(
     () => null,
   );
-  return probe?.type === "opaqueredirect"
-    ? PROXY_LOGIN_MESSAGE
-    : "Cannot connect to the server. Check your connection and try again.";
+  if (probe?.type === "opaqueredirect") return PROXY_LOGIN_MESSAGE;
+  // `fetch` does not tell whether the request or only its response was lost.
+  return method === "GET" || READS_AND_LOGINS.test(path)
+    ? "Cannot connect to the server. Check your connection and try again."
+    : "Cannot connect to the server. Your request may have succeeded anyway, so check that before you repeat it.";
 }
 
 /** Send a request once, because even a GET can generate a credential. Throws ApiError unless the status is 2xx. */
@@ -161,7 +167,7 @@ async function send(method: string, path: string, body?: Data | Blob, options: R
   const toApiError = (status: number, errors: string[], data: Data = {}): ApiError =>
     new ApiError(status, errors, aclOperation(method, path), aclPath, data);
   const response = await fetch(`${BASE_URL}/v1/${path}`, request).catch(async () => {
-    throw toApiError(0, [await explainNetworkError()]);
+    throw toApiError(0, [await explainNetworkError(method, path)]);
   });
   if (response.ok && !response.headers.get("Content-Type")?.startsWith("text/html")) return response;
   const text = await response.text();

@@ -68,9 +68,12 @@ export const notifyPermissionsChanged = (): void =>
     if (!hasUnsavedInput()) dispatchEvent(new Event(PERMISSIONS_CHANGED_EVENT));
   });
 
-/** Reload all queries if an action that the UI offered failed with 403, which means that permissions were withdrawn. */
-export function reloadIfForbidden(error: unknown): void {
-  if (hasStatus(error, 403)) notifyPermissionsChanged();
+/** After a 403, permissions were withdrawn. Without a response, the action may have succeeded. */
+export const outdatesPage = (error: unknown): boolean => hasStatus(error, 0, 403);
+
+/** Reload all queries if an action's error means that the page may be outdated. */
+export function reloadIfOutdated(error: unknown): void {
+  if (outdatesPage(error)) notifyPermissionsChanged();
 }
 
 /** Subscribe to permission changes. Returns a function that unsubscribes. */

@@ -43,6 +43,7 @@ const REWORDINGS: [RegExp, string][] = [
     /^the snapshot is using a different set of unseal keys/,
     "The unseal keys were replaced after this snapshot was taken. If you have the old keys, restore it with the command “caveau operator raft snapshot restore -force FILE”, and then unseal this server with them.",
   ],
+  [/^Not found\.$/, "This item was not found. It may have been deleted."],
   [/^permission denied$/, "You do not have permission to do this."],
 ];
 

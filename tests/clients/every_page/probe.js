@@ -35,6 +35,10 @@ window.fetch = async (url, options = {}) => {
     }
     const response = await nativeFetch(url, options);
     await response.clone().arrayBuffer();
+    if (isWrite && probe.losesResponse) {
+      probe.losesResponse = false;
+      throw new TypeError("Failed to fetch");
+    }
     if (isWrite) probe.writes.push({ path, status: response.status });
     else if (method === "GET") probe.reads.push(path);
     return response;
@@ -52,6 +56,8 @@ window.probe = {
   writes: [],
   writeFault: 0,
   failingRead: "",
+  /** Whether the next write reaches the server, but its response does not come back. */
+  losesResponse: false,
 
   /** Wait until some frames in a row have passed without a request, in which Preact would have run its effects. */
   async settle() {

@@ -88,8 +88,10 @@ export async function saveAudience(
 ): Promise<void> {
   if (previous && audience) return void (await post(assignmentPath(name), { group_ids: audience }));
   await changes.apply(async () => {
-    if (audience)
+    if (audience) {
+      await removeAssignment(name); // It is left over if opening the application to everyone was interrupted.
       await changes.create(`the assignment ${assignmentName(name)}`, assignmentPath(name), { group_ids: audience });
+    }
     await post(clientPath(name), { assignments: [audience ? assignmentName(name) : EVERYONE] });
   });
   if (previous) await removeAssignment(name);

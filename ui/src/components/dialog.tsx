@@ -13,6 +13,11 @@ interface Props {
   children: ComponentChildren;
 }
 
+/** Ask for confirmation if a form of the dialog is waiting for its result, which may be shown only once. */
+export const mayCloseDialog = (dialog?: Element | null): boolean =>
+  !dialog?.querySelector("form[aria-busy=true]") ||
+  confirm("This action is still running, and closing the dialog does not stop it. Close without seeing the result?");
+
 /**
  * Renders a modal dialog, which is open while mounted. Escape and the close button call `onClose`, after confirmation
  * if the dialog has unsaved changes.
@@ -24,7 +29,7 @@ export function Dialog({ title, onClose, children }: Props): JSX.Element {
   const handleClose = (): void => {
     if (!session.token) return;
     const prompt = unsavedChangesPrompt();
-    if (prompt === promptOnOpen || confirm(prompt)) onClose();
+    if (prompt === promptOnOpen ? mayCloseDialog(elementRef.current) : confirm(prompt)) onClose();
     else elementRef.current?.showModal(); // browsers do not let us cancel a second Escape
   };
   useLayoutEffect(() => {

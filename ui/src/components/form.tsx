@@ -1,9 +1,10 @@
 import type { LucideIcon } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
-import { reloadIfForbidden } from "../capabilities";
+import { outdatesPage, reloadIfOutdated } from "../capabilities";
 import { session } from "../session";
 import { Button } from "./button";
+import { mayCloseDialog } from "./dialog";
 import { EditConflictError } from "./draft";
 import { ErrorMessage } from "./error-message";
 import { clearInvalid, markInvalid, markRejectedFields } from "./invalid-fields";
@@ -42,8 +43,8 @@ export function Form(props: Props): JSX.Element {
   const [busy, setBusy] = useState(false);
   const [isDirty, setIsDirty] = useState(false);
   const formRef = useRef<HTMLFormElement>(null);
-  const lastError = useRef<unknown>(null);
-  useEffect(() => () => reloadIfForbidden(lastError.current), []); // on unmount, after the user has seen the error
+  const outdatingError = useRef<unknown>(null);
+  useEffect(() => () => reloadIfOutdated(outdatingError.current), []); // on unmount, after the user has seen the error
   useEffect(() => session.subscribe(() => setError(null)), []); // the error may not apply after a new login
   const run = async (task: () => Promise<unknown>): Promise<void> => {
     setBusy(true);
@@ -51,9 +52,10 @@ export function Form(props: Props): JSX.Element {
     setError(null);
     try {
       await task();
+      outdatingError.current = null;
       setIsDirty(false);
     } catch (caught) {
-      lastError.current = caught;
+      if (outdatesPage(caught)) outdatingError.current = caught;
       setError(caught as Error);
       markRejectedFields(formRef.current, caught as Error);
     } finally {
@@ -76,6 +78,7 @@ export function Form(props: Props): JSX.Element {
       onInvalidCapture={(event) => markInvalid(event.target as Element)}
       onSubmit={handleSubmit}
       onInput={handleInput}
+      aria-busy={busy}
       data-typed={isDirty || undefined}
     >
       {children}
@@ -92,7 +95,12 @@ export function Form(props: Props): JSX.Element {
               {submitLabel}
             </button>
           )}
-          {onCancel ? <Button label={cancelLabel} onClick={onCancel} /> : null}
+          {onCancel ? (
+            <Button
+              label={cancelLabel}
+              onClick={() => mayCloseDialog(formRef.current?.closest("dialog")) && onCancel()}
+            />
+          ) : null}
           {extraActions.map(({ label, icon, action }) => (
             <Button
               key={label}

@@ -2,7 +2,7 @@ import { Undo2 } from "lucide-preact";
 import type { JSX } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { hasStatus } from "../api";
-import { reloadIfForbidden } from "../capabilities";
+import { reloadIfOutdated } from "../capabilities";
 import { errorText } from "../error-text";
 import { session } from "../session";
 import { Button } from "./button";
@@ -20,10 +20,10 @@ interface ToastMessage {
 export const showToast = (text: string, undo?: ToastMessage["undo"]): void =>
   void dispatchEvent(new CustomEvent<ToastMessage>(TOAST_EVENT, { detail: { text, undo } }));
 
-/** Show a failed action's error as a toast. After a 403, also reload all queries. */
+/** Show a failed action's error as a toast. Also reload all queries if the page may be outdated. */
 export function showErrorToast(error: Error): void {
   showToast(hasStatus(error, 403) ? "You no longer have permission to do this." : errorText(error));
-  reloadIfForbidden(error);
+  reloadIfOutdated(error);
 }
 
 /** Renders the latest message from `showToast` until it times out. */

@@ -108,8 +108,8 @@ const DATABASE_PLUGINS = [
   "influxdb",
 ].map((name) => `${name}-database-plugin`);
 
-/** Matches sentences about omitted request fields, which do not apply to the UI. */
-const API_ONLY_SENTENCES = / [^.]*\b(missing|in the request)\b[^.]*\./g;
+/** Matches sentences about omitted request fields and about replacing an object, which do not apply to the UI. */
+const API_ONLY_SENTENCES = / [^.]*\b(missing|in the request|replaces one)\b[^.]*\./g;
 
 const ABBREVIATIONS = /\b(arn|ca|db|dn|iam|id|jwt|ldif|mfa|sts|tls|ttl|ur[il])(s?)\b/gi;
 

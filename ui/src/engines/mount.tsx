@@ -12,7 +12,7 @@ import { describeRetention } from "../format";
 import { UserpassUsers } from "../identity/userpass-users";
 import { navigate, routeHref } from "../router";
 import { listDisabledMounts, mayRestoreMounts, restoreMount } from "./disabled-mounts";
-import { fetchMountForPath, type MountKind, sysMountPath } from "./mounts";
+import { fetchMountForPath, type Mount, type MountKind, sysMountPath } from "./mounts";
 import { type TuneConfig, TuneForm } from "./tuning";
 
 const EngineConfig = lazy(async () => (await import("../engine-config/engine-config")).EngineConfig);
@@ -25,13 +25,16 @@ const ROUTE_BY_ENGINE_TYPE: Record<string, string> = {
   pki: "certificates",
 };
 
+const findMount = (kind: MountKind, path: string): Promise<Mount | null> =>
+  nullOnStatus(fetchMountForPath(kind === "auth" ? `auth/${path}` : path), 403, 404);
+
 /** Renders a mount's contents, tuning and Disable button. `path` is `secret/` or `auth/` followed by the mount path. */
 export function MountPage({ path }: { path: string }): JSX.Element {
   const kind: MountKind = path.startsWith("auth/") ? "auth" : "secret";
   const mountPath = path.slice(kind.length + 1);
   const sysPath = sysMountPath(kind, mountPath);
   const query = useQuery(async () => {
-    const mount = await nullOnStatus(fetchMountForPath(kind === "auth" ? `auth/${mountPath}` : mountPath), 403, 404);
+    const mount = await findMount(kind, mountPath);
     if (mount?.path !== mountPath)
       throw new Error("This mount does not exist, or you do not have permission to use it.");
     const may = await fetchCapabilities(sysPath, `${sysPath}/tune`);
@@ -45,6 +48,8 @@ export function MountPage({ path }: { path: string }): JSX.Element {
     };
   }, [kind, mountPath, sysPath]);
   const disable = async (): Promise<void> => {
+    if ((await findMount(kind, mountPath))?.accessor !== query.value?.mount.accessor)
+      throw new Error("This mount has been disabled, moved or replaced meanwhile. Reload the page.");
     await remove(encodePath(sysPath));
     // The mount is disabled by now, so a failure must only take away the Undo button.
     const [latest] = query.value?.mayRestore ? await listDisabledMounts().catch(() => []) : [];

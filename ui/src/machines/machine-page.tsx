@@ -17,7 +17,7 @@ import { useQuery } from "../components/use-query";
 import { GrantsCard } from "../identity/grants";
 import { Report, reportSections } from "../identity/offboard";
 import { UntrackedNotice } from "../identity/untracked-notice";
-import { routeHref } from "../router";
+import { routeHref, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { JoinCommands, SyncCommands } from "./commands";
 import { HostCard } from "./deliveries";
@@ -129,6 +129,7 @@ function NewCodeForm({
 }): JSX.Element {
   const [revoke, setRevoke] = useState(false);
   const [code, setCode] = useState<NewCodeResponse | null>(null);
+  useUnsavedChangesWarning(Boolean(code), "Close this dialog? The join code will not be shown again.");
   const create = async (): Promise<void> => {
     setCode(await createJoinCode(machine, revoke));
     onCreated();

@@ -65,7 +65,9 @@ export function AuditPage(): JSX.Element {
                   onChanged={query.reload}
                   addButton={renderAddButton()}
                 />
-              ) : null}
+              ) : (
+                <p class="quiet">You do not have permission to list the audit devices.</p>
+              )}
             </>
           );
         }}

@@ -98,7 +98,9 @@ export function SnapshotsPage(): JSX.Element {
             >
               {addButton}
             </EmptyState>
-          ) : null
+          ) : (
+            <p class="quiet">You do not have permission to manage the snapshot schedules.</p>
+          )
         }
       </QueryResult>
       <p class="quiet">

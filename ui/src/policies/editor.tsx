@@ -1,7 +1,7 @@
 import { Plus } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, encodePath, get, nullOnStatus, post, remove } from "../api";
+import { type Data, encodePath, get, hasStatus, nullIfDenied, nullIfMissing, post, remove } from "../api";
 import { ConfirmButton } from "../components/confirm-button";
 import { Dialog } from "../components/dialog";
 import { DialogButton } from "../components/dialog-button";
@@ -44,17 +44,29 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
   const [selection] = useState(() => takeRuleHighlight(text));
   const [denials, setDenials] = useState<IneffectiveDenial[]>([]);
   useUnsavedChangesWarning(draft !== (savedText || EXAMPLE_POLICY));
-  const save = async (): Promise<void> => {
+  /** Throw if someone else has changed the policy. Returns its version if an earlier attempt has stored the draft. */
+  const findSavedVersion = async (): Promise<number | null> => {
+    const current = await nullIfDenied(nullIfMissing(get<StoredPolicy>(path)).then((policy) => ({ policy })));
+    // The version alone cannot tell, because a new policy of the same name starts at 1 again.
+    if (!current || ((current.policy?.policy ?? "") === savedText && (current.policy?.version ?? -1) === version))
+      return null;
+    if (current.policy?.policy === draft) return current.policy.version;
+    throw new Error(
+      `Someone else ${current.policy ? "changed" : "deleted"} this policy while you were editing it. Copy your rules and reload the page.`,
+    );
+  };
+  const write = async (): Promise<number> => {
     try {
       await post(path, { policy: draft, cas: version });
+      return Math.max(version, 0) + 1;
     } catch (error) {
-      const current = await nullOnStatus(get<StoredPolicy>(path), 403, 404);
-      if (!current || current.version === version) throw error;
-      throw new Error(
-        "Someone else changed this policy while you were editing it. Copy your rules and reload the page.",
-      );
+      const savedVersion = hasStatus(error, 400) ? await findSavedVersion() : null;
+      if (savedVersion === null) throw error;
+      return savedVersion;
     }
-    setVersion(Math.max(version, 0) + 1);
+  };
+  const save = async (): Promise<void> => {
+    setVersion((await findSavedVersion()) ?? (await write()));
     setSavedText(draft);
   };
   const submit = async (): Promise<void> => {

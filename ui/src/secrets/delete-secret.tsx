@@ -8,8 +8,10 @@ import { verbatim } from "../translation";
 import { AffectedProjects } from "./affected-projects";
 import type { KvMount } from "./kv";
 import {
+  CHANGED_MESSAGE,
   deleteAllVersions,
   deleteLatestVersion,
+  hasChanged,
   readSecret,
   restoreDeletedSecret,
   shouldDeleteAllVersions,
@@ -34,10 +36,16 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
   const allVersions = !isOldVersion && shouldDeleteAllVersions(kv, may, Boolean(data));
   if (!latestVersion || !(allVersions || (data && (may.delete || (may.deleteNewest && !isOldVersion))))) return null;
 
-  /** Wrap a deletion so that it is skipped if someone has written a newer version than the user saw. */
+  /** Wrap a deletion so that it is skipped if someone has changed the secret since the user saw it. */
   const ifUnchanged = (action: () => Promise<void>) => async (): Promise<void> => {
-    if ((await readSecret(kv, name, 0)).latestVersion === latestVersion) return action();
-    showToast("Someone else has just changed this secret, so it was not deleted. Review the changes first.");
+    // The second check is for a user who may not read the metadata.
+    const isChanged =
+      (await hasChanged(kv, name, secret)) ||
+      (kv.versioned &&
+        !secret.versions[latestVersion] &&
+        (await readSecret(kv, name, 0)).latestVersion !== latestVersion);
+    if (!isChanged) return action();
+    showToast(CHANGED_MESSAGE);
     onChanged();
   };
   const deleteVersion = async (): Promise<void> => {
@@ -77,7 +85,7 @@ export function DeleteSecretButton({ kv, name, secret, onChanged, onDeleted }: P
   return (
     <ConfirmButton
       label={isOldVersion ? `Delete version ${version}` : "Delete"}
-      action={isOldVersion ? deleteVersion : ifUnchanged(deleteVersion)}
+      action={ifUnchanged(deleteVersion)}
       details={details}
       question={kv.versioned ? `Delete ${target}? It can be restored.` : "Permanently delete this secret?"}
     />

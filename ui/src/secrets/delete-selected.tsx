@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { reloadIfForbidden } from "../capabilities";
+import { reloadIfOutdated } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { showToast } from "../components/toast";
 import { errorText } from "../error-text";
@@ -39,7 +39,7 @@ export function DeleteSelectedButton({ kv, names, mayDeleteMetadata, mayRestore,
       showToast(`${count} deleted.`, allVersions && mayRestore ? undo : undefined);
     } catch (error) {
       showToast(`${names.length - deletedCount} of ${count} could not be deleted: ${errorText(error as Error)}`);
-      reloadIfForbidden(error);
+      reloadIfOutdated(error);
     }
     onChanged();
   };

@@ -7,6 +7,7 @@ import { Checkbox } from "../components/checkbox";
 import { ErrorMessage } from "../components/error-message";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
+import { isSameValue } from "../components/same-value";
 import { showToast } from "../components/toast";
 import { useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
@@ -29,7 +30,7 @@ import {
 import { useKeyFilter } from "./key-filter";
 import type { KvMount } from "./kv";
 import { PasswordGeneratorDialog } from "./password-generator";
-import { type StoredSecret, writeSecret, writeSecretWithoutReading } from "./secrets-api";
+import { type SeenSecret, type StoredSecret, writeSecret, writeSecretWithoutReading } from "./secrets-api";
 import { useStartAtTop } from "./start-at-top";
 import { isLong } from "./value-kinds";
 import "./editor.css";
@@ -50,7 +51,7 @@ interface Props {
 
 /** Edits a secret as rows or JSON. After a concurrent write, it merges the user's changes and shows them for review. */
 export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, onDone, onCancel }: Props): JSX.Element {
-  const [base, setBase] = useState<Pick<StoredSecret, "data" | "latestVersion">>(latest);
+  const [base, setBase] = useState<SeenSecret>(latest);
   const before = base.data ?? {};
   const [hasConflict, setHasConflict] = useState(false);
   const [initialRows] = useState(() => (secret.data ? dataToRows(secret.data) : SUGGESTED_ROWS));
@@ -94,9 +95,11 @@ export function SecretEditor({ kv, name, secret, latest, restores, rotateKey, on
       return hasConflict ? onDone() : onCancel();
     }
     if (!preview && warningsAbout(before, data).length) return setPreview(data);
-    const conflicting = secret.writeOnly
+    const current = secret.writeOnly
       ? await writeSecretWithoutReading(kv, name, data, replace, secret.may)
       : await writeSecret(kv, name, data, base);
+    // If the secret already has these values, the write has succeeded and only its response was lost.
+    const conflicting = isSameValue(current?.data, data) ? null : current;
     if (conflicting?.hasLossyNumbers && !canSaveLossyNumbers) {
       throw new Error(
         "Someone else has added a number that your browser would round. Use the CLI to edit this secret.",

@@ -6,11 +6,13 @@ import {
   type Data,
   get,
   hasStatus,
+  nullIfMissing,
   nullOnStatus,
   post,
   remove,
 } from "../api";
 import { fetchCapabilities } from "../capabilities";
+import { isSameValue } from "../components/same-value";
 import { WRAP_PATH } from "../share/one-time-link";
 import { verbatim } from "../translation";
 import type { KvMount } from "./kv";
@@ -167,6 +169,29 @@ export async function readSecret(kv: KvMount, name: string, version: number): Pr
   }
 }
 
+export const CHANGED_MESSAGE = "This secret has just been changed or deleted, so nothing was done. Review it first.";
+
+/** A secret as the user has seen it. */
+export type SeenSecret = Pick<StoredSecret, "data" | "latestVersion" | "versions">;
+
+/**
+ * Check whether a secret was written, moved or removed since it was read. A version number cannot tell, because a new
+ * secret of the same name starts at 1 again. In KV v2, this needs only the metadata, because a read of the values may
+ * require another approval. Without permission to read the metadata, the result is false.
+ */
+export async function hasChanged(kv: KvMount, name: string, seen: SeenSecret): Promise<boolean> {
+  if (!kv.versioned) return !isSameValue((await nullIfMissing(readSecretData(kv, name, 0)))?.data, seen.data);
+  const created = seen.versions[seen.latestVersion]?.created_time;
+  if (!created) return false;
+  try {
+    const { current_version: version, versions } = await get<Metadata>(kv.encodedApiPath("metadata", name));
+    return version !== seen.latestVersion || versions[version]?.created_time !== created;
+  } catch (error) {
+    if (hasStatus(error, 403, 404)) return hasStatus(error, 404);
+    throw error;
+  }
+}
+
 /** Write a secret unless it exists, even with a deleted latest version. Returns whether it was written. */
 export async function createSecret(kv: KvMount, name: string, data: Data): Promise<boolean> {
   const path = kv.encodedApiPath("data", name);
@@ -217,12 +242,11 @@ export async function writeSecret(
   kv: KvMount,
   name: string,
   data: Data,
-  base: Pick<StoredSecret, "data" | "latestVersion">,
+  base: SeenSecret,
 ): Promise<StoredSecret | null> {
+  if (base.latestVersion && (await hasChanged(kv, name, base))) return readSecret(kv, name, 0);
   if (!kv.versioned) {
     if (!base.data) return (await createSecret(kv, name, data)) ? null : readSecret(kv, name, 0);
-    const current = await readSecret(kv, name, 0);
-    if (JSON.stringify(current.data) !== JSON.stringify(base.data)) return current;
     await post(kv.encodedApiPath("data", name), data);
     return null;
   }

@@ -9,6 +9,7 @@ import { ErrorMessage } from "../components/error-message";
 import { Form } from "../components/form";
 import { QueryResult } from "../components/query-result";
 import { isSameValue } from "../components/same-value";
+import { showToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { formatDateTime, formatTimeAgo, pluralize } from "../format";
 import { verbatim } from "../translation";
@@ -16,7 +17,7 @@ import { AffectedProjects } from "./affected-projects";
 import { diffSecrets } from "./diff";
 import { DiffTable } from "./diff-table";
 import type { KvMount } from "./kv";
-import { isDeleted, readSecretData, type StoredSecret, type Version } from "./secrets-api";
+import { CHANGED_MESSAGE, hasChanged, isDeleted, readSecretData, type StoredSecret, type Version } from "./secrets-api";
 
 const PAGE_SIZE = 10;
 const MAX_KEYS_NAMED = 4;
@@ -102,7 +103,8 @@ function VersionRow(props: Props & { number: number; details: Version; read: Rea
   const isCurrent =
     current && latest.data && diffSecrets(latest.data, current.data).every(({ kind }) => kind === "same");
   const apply = (action: string) => async (): Promise<void> => {
-    await post(kv.encodedApiPath(action, name), { versions: [number] });
+    if (await hasChanged(kv, name, latest)) showToast(CHANGED_MESSAGE);
+    else await post(kv.encodedApiPath(action, name), { versions: [number] });
     props.onChanged();
   };
   return (

@@ -16,7 +16,7 @@ const LIFETIMES = [
 
 interface Props {
   /** Returns the data to share. Throws if there is none. */
-  getContent: () => Data;
+  getContent: () => Data | Promise<Data>;
   /** What the list of sent links calls it. */
   name: string;
   onCreated?: () => void;
@@ -29,7 +29,7 @@ export function ShareLinkForm({ getContent, name, onCreated, onRevoked, children
   const [lifetime, setLifetime] = useState("24h");
   const [link, setLink] = useState<OneTimeLink | null>(null);
   const create = async (): Promise<void> => {
-    setLink(await createOneTimeLink(getContent(), lifetime, name));
+    setLink(await createOneTimeLink(await getContent(), lifetime, name));
     onCreated?.();
   };
   if (link) {

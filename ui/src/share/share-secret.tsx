@@ -11,7 +11,7 @@ import { fetchMountForPath } from "../engines/mounts";
 import { GrantAccessButton } from "../identity/grant-access";
 import { routeHref } from "../router";
 import { toKvMount } from "../secrets/kv";
-import { readSecretData } from "../secrets/secrets-api";
+import { CHANGED_MESSAGE, hasChanged, readSecretData, type Version } from "../secrets/secrets-api";
 import { verbatim } from "../translation";
 import { ShareLinkForm } from "./link-form";
 
@@ -21,8 +21,9 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
   const query = useQuery(async () => {
     const kv = toKvMount(await fetchMountForPath(path));
     const { data } = await readSecretData(kv, path.slice(kv.path.length), 0);
-    if (!kv.versioned) return { kv, data, version: 0 };
-    return { kv, data: data.data as Data, version: (data.metadata as { version: number }).version };
+    if (!kv.versioned) return { kv, data, version: 0, versions: {} };
+    const metadata = data.metadata as Version & { version: number };
+    return { kv, data: data.data as Data, version: metadata.version, versions: { [metadata.version]: metadata } };
   }, [path]);
   const kv = query.value?.kv;
   const name = path.split("/").pop() ?? "";
@@ -36,12 +37,16 @@ export function ShareSecretPage({ path }: { path: string }): JSX.Element {
         {kv ? <GrantAccessButton label="Share with a user or group" kv={kv} path={path.slice(kv.path.length)} /> : null}
       </PageTitle>
       <QueryResult query={query}>
-        {({ data, version }) => (
+        {({ kv, data, version, versions }) => (
           <Card title="One-time link">
             {version > 1 ? <p>The link has the values of the latest version, which is version {version}.</p> : null}
             <ShareLinkForm
               name={path}
-              getContent={() => {
+              getContent={async () => {
+                if (await hasChanged(kv, path.slice(kv.path.length), { data, latestVersion: version, versions })) {
+                  query.reload();
+                  throw new Error(CHANGED_MESSAGE);
+                }
                 const included = Object.entries(data).filter(([key]) => !excludedKeys.includes(key));
                 if (!included.length) throw new Error("Select at least one value.");
                 return Object.fromEntries(included);

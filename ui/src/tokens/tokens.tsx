@@ -28,8 +28,16 @@ export function TokensPage(): JSX.Element {
       <QueryResult query={may}>
         {(may) => (
           <>
-            {may(ACCESSORS_PATH, "list", "sudo") ? <TokenList reloadCount={reloadCount} /> : null}
-            {may(LEASES_PATH, "list", "sudo") ? <LeaseBrowser /> : null}
+            {may(ACCESSORS_PATH, "list", "sudo") ? (
+              <TokenList reloadCount={reloadCount} />
+            ) : (
+              <p class="quiet">You do not have permission to list tokens.</p>
+            )}
+            {may(LEASES_PATH, "list", "sudo") ? (
+              <LeaseBrowser />
+            ) : (
+              <p class="quiet">You do not have permission to list leases.</p>
+            )}
           </>
         )}
       </QueryResult>
