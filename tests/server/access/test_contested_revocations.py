@@ -260,7 +260,7 @@ async def test_a_renewal_does_not_defeat_the_revocation_of_an_external_secret(db
 
     async def renew():
         db.clock.advance(1)
-        await db.tenant.store.run(db.tenant.revocations._make_due, 1, lease)  # writes the lease, as a renewal does
+        await db.tenant.store.run(db.tenant.revocations._make_due, 1, lease, True)  # a write, as in a renewal
 
     run_after(monkeypatch, db.tenant.revocations, "_revoke_entry", renew)
     await db.call("update", "sys/leases/revoke", {"lease_id": lease})

@@ -80,7 +80,7 @@ async def test_one_of_several_creations_succeeds_and_a_later_one_changes_nothing
 
 async def test_no_route_reports_an_object_that_does_not_exist(server):
     for kind, table in ("secret", "mounts"), ("auth", "auth"):
-        for name in set(plugins.installed(kind)) - {"cubbyhole"}:
+        for name in set(await asyncio.to_thread(plugins.installed, kind)) - {"cubbyhole"}:
             await server.call("update", f"sys/{table}/all-{name}", {"type": name})
     tried = 0
     for mount in [each for each in server.tenant.router if "all-" in each.point]:
