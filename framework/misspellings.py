@@ -59,7 +59,9 @@ def reject_misspelled_restrictions(params: Params, body: Mapping[str, Any]) -> N
     unknown = (key for key, raw in body.items() if key not in known and raw not in (None, "", [], {}))
     for key in islice(unknown, _MAX_COMPARED_FIELDS):
         spec = _intended_field(_simplify(key[:_MAX_NAME_LENGTH]), specs)
-        if spec and _is_restriction(spec) and spec.name not in params.given and not _is_default(spec, body[key]):
+        # A typed client sends every field, so the right name with an empty value restricts no more than its absence.
+        is_unset = spec and _is_restriction(spec) and _is_default(spec, getattr(params, spec.name))
+        if spec and is_unset and not _parses_to_default(spec, body[key]):
             raise InvalidRequest(
                 f'unknown field "{key[:_MAX_NAME_LENGTH]}": did you mean "{spec.key}"? Correct or remove it, '
                 "because ignoring a restriction would allow more than you intend"
@@ -86,9 +88,13 @@ def _default(spec: Spec) -> Any:
     return spec.factory() if spec.factory else spec.default
 
 
-def _is_default(spec: Spec, raw: Any) -> bool:
+def _is_default(spec: Spec, value: Any) -> bool:
+    default = _default(spec)
+    return value == default or not (value or default)
+
+
+def _parses_to_default(spec: Spec, raw: Any) -> bool:
     try:
-        value, default = spec.parse(spec.key, raw), _default(spec)
+        return _is_default(spec, spec.parse(spec.key, raw))
     except InvalidRequest:
         return False
-    return value == default or not (value or default)
