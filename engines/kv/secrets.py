@@ -141,6 +141,9 @@ class SecretStore(KvBackend):
             keys = keys[:limit] if limit else keys
         return keys
 
+    async def has_secret(self, storage: ReadView, name: str) -> bool:
+        return await self.load_secret(storage, name) is not None
+
     async def existing(self, req: Request, p: SecretPath) -> Secret | DamagedEntry | None:
         """Return the secret at the request's path, or None. This is the existence check of the write routes.
 

@@ -112,8 +112,7 @@ class KvV1(KvBackend):
             req.notify("kv-v1/delete")
 
     async def secret_exists(self, req: Request, p: SecretPath) -> bool:
-        # A write replaces the whole secret, so it does not need the old value to be intact.
-        return paths.is_secret(p.path) and await is_stored(req.storage, PREFIX + p.path)
+        return await self.has_secret(req.storage, p.path)
 
     def _default_ttl(self) -> int:
         return self.context.system.default_ttl() if self.context.system else _DEFAULT_TTL_SECONDS
@@ -127,6 +126,10 @@ class KvV1(KvBackend):
 
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         return await storage.list(PREFIX + prefix, after, limit)
+
+    async def has_secret(self, storage: ReadView, name: str) -> bool:
+        # A write replaces the whole secret, so it does not need the old value to be intact.
+        return paths.is_secret(name) and await is_stored(storage, PREFIX + name)
 
     async def searchable_logins(self, storage: ReadView, name: str) -> str:
         """Return the searchable usernames and addresses in a secret, using the cache."""

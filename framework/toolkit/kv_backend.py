@@ -68,6 +68,10 @@ class KvBackend(Engine):
     async def children(self, storage: ReadView, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the names in a folder, in byte order."""
 
+    @abstractmethod
+    async def has_secret(self, storage: ReadView, name: str) -> bool:
+        """Return whether a secret exists, even if all its versions are deleted. This checks no permission."""
+
     async def names(
         self, storage: ReadView, folder: str = "", enter: Callable[[str], bool] = lambda _: True
     ) -> AsyncIterator[str]:

@@ -240,6 +240,10 @@ class _Transfer:
             await self._memory.record_received(self._size)
         writer = _DryRun(new.caller, new.point) if self._dry_run else new.caller
         omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, writer)))
+        if self._dry_run:  # Only now is it known that the caller may create this name, and so learn whether it exists.
+            is_vacated = self._remove and new.point == old.point and new.name in self.new_names
+            if not is_vacated and await new.engine.has_secret(new.storage, new.name):
+                raise InvalidRequest(f"a secret already exists at {new.path}")
         if omitted and self._remove:
             raise PermissionDenied(
                 f"permission denied: moving {old.path} would lose data that you cannot read or write: {omitted}"

@@ -139,6 +139,27 @@ async def test_a_dry_run_predicts_the_response_and_changes_nothing(server, ann, 
     assert (predicted.data, predicted.warnings) == (response.data, response.warnings)
 
 
+@pytest.mark.parametrize("operation", ["copy", "move"])
+@pytest.mark.parametrize("target", ["v1/taken", "v2/taken"])
+async def test_a_dry_run_reports_an_existing_destination_only_to_a_writer(server, ann, operation, target):
+    await server.call("update", "sys/copy", {"from": "v2/family/wifi", "to": target})
+    body = {"from": "v2/family/wifi", "to": target, "dry_run": True}
+    await server.grant("ann", {"v2/family/": "editor", f"{target[:3]}other/": "editor"})
+    with pytest.raises(PermissionDenied):
+        await server.call("update", f"sys/{operation}", body, ann)
+    with pytest.raises(InvalidRequest, match=f"a secret already exists at {target}"):
+        await server.call("update", f"sys/{operation}", body)
+
+
+async def test_a_dry_run_knows_that_a_move_vacates_a_name(server):
+    for name in ("up/z/a", "up/z/z/a"):
+        await server.call("update", f"v1/{name}", {"name": name})
+    with pytest.raises(InvalidRequest, match="already exists at v1/up/z/a"):
+        await server.call("update", "sys/copy", {"from": "v1/up/z/", "to": "v1/up/", "dry_run": True})
+    for dry_run in (True, False):
+        assert (await server.move("v1/up/z/", "v1/up/", dry_run=dry_run)).data == {"secrets": 2}
+
+
 async def test_a_dry_run_tells_a_reader_nothing(server, ann):
     await server.grant("ann", {"v2/": "reader"})
     with pytest.raises(PermissionDenied):
