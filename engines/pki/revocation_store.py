@@ -87,19 +87,15 @@ class RevocationStore(Store):
         revocation = await self.revocation_of(storage, certificate)
         return revocation is not None and not revocation.is_expiry
 
-    async def issuer_certificates(self, storage: ReadView, der: bytes) -> list[bytes]:
-        """Return the mount's certificates of the CA that has signed a certificate, as DER. A root has none.
-
-        An expired one is left out. It cannot be revoked any more, so it would hide the revocation of its successor.
-        """
+    async def issuer_certificates(self, storage: ReadView, der: bytes) -> list[tuple[bytes, float]]:
+        """Return the DER and expiry time of each certificate of the CA that has signed ``der``. A root has none."""
         certificate = parse_certificate(der)
         if certificate is None or certificate.issuer == certificate.subject:
             return []
         issuers = (await self.authorities(IntactView(storage))).issuers_of_certificate(certificate)
         return [
-            issuer.certificate.public_bytes(Encoding.DER)
+            (issuer.certificate.public_bytes(Encoding.DER), issuer.certificate.not_valid_after_utc.timestamp())
             for issuer in issuers
-            if issuer.certificate.not_valid_after_utc.timestamp() > self.clock.time()
         ]
 
     async def revocation_by(

@@ -151,13 +151,19 @@ class MountSystem:
             return True
         # The chain ends with what a role trusts, which may be an intermediate CA or the leaf itself. A CA above it can
         # have several certificates after it was reissued or cross-signed, so one path without a revocation is enough.
-        candidates, has_revoked_path = [certificates[-1]], False
-        for der in candidates:
+        # A path through an expired certificate is not such a path, because that one cannot be revoked any more. Its
+        # revocations still count, or a pinned certificate that outlives its CA would log in again.
+        candidates, has_revoked_path, now = [(certificates[-1], True)], False, self._tenant.clock.time()
+        for der, is_current in candidates:
             if await is_revoked(der):
                 has_revoked_path = True
                 continue
-            issuers = {each for engine, storage in engines for each in await engine.issuer_certificates(storage, der)}
-            if not issuers:
+            issuers = {
+                (issuer, is_current and expiry > now)
+                for engine, storage in engines
+                for issuer, expiry in await engine.issuer_certificates(storage, der)
+            }
+            if is_current and not issuers:
                 return False
             candidates += issuers.difference(candidates)
         return has_revoked_path

@@ -96,6 +96,25 @@ async def test_an_expired_certificate_of_a_ca_does_not_hide_the_revocation_of_it
     assert not await log_in(server, chain(leaf))
 
 
+@pytest.mark.parametrize("revoked", ["intermediate", "root", None])
+async def test_the_expiry_of_a_ca_does_not_undo_a_revocation(server, revoked):
+    await write(server, "sys/mounts/sub", type="pki")
+    request = await write(server, "sub/intermediate/generate/internal", common_name="Sub", key_type="ec")
+    sub = await write(server, "pki/root/sign-intermediate", csr=request["csr"], common_name="Sub", ttl="1h")
+    await write(server, "sub/intermediate/set-signed", certificate=sub["certificate"])
+    await server.call("patch", "sub/issuer/default", {"leaf_not_after_behavior": "permit"})
+    await write(server, "sub/roles/devices", **ROLE)
+    leaf = await write(server, "sub/issue/devices", common_name="laptop")
+    await write(server, "auth/cert/certs/devices", certificate=leaf["certificate"])
+    if revoked == "root":
+        await write(server, "pki/issuer/default/revoke")
+    elif revoked:
+        await write(server, "pki/revoke", serial_number=sub["serial_number"])
+    assert bool(await log_in(server, chain(leaf))) is (revoked is None)
+    server.clock.advance(3601)
+    assert bool(await log_in(server, chain(leaf))) is (revoked is None)
+
+
 async def test_a_leased_certificate_outlives_an_expired_token_but_not_a_revoked_one(server):
     await write(server, "pki/roles/devices", **ROLE, generate_lease=True)
     await server.policy("issue", 'path "pki/issue/*" { capabilities = ["update"] }')
