@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from .clock import parse_rfc3339
-from .formats.durations import SECOND, parse_nanoseconds
+from .formats.durations import SECOND, check_range, parse_nanoseconds
 from .formats.jsontext import dumps, loads
 from .records import record_class
 
@@ -33,7 +33,6 @@ class Wire:
 
 
 _AMBIGUOUS_NUMBER = re.compile(r"-?[0-9]{1,20}(\.[0-9]{0,20}0|(\.[0-9]{1,20})?[eE][-+]?[0-9]{1,2})")
-_MAX_SECONDS = (2**63 - 1) // 10**9  # Go's time.Duration, about 292 years
 _INT64 = 2**63
 
 
@@ -45,12 +44,10 @@ def parse_duration(raw: Any) -> float:
     if isinstance(raw, bool) or not isinstance(raw, int | float | str):
         raise ValueError(f'expected a duration such as 30 or "1h", got {type_name(raw)}')
     raw = _as_written_in_yaml(raw)
-    if isinstance(raw, str) and not raw.strip():  # "not set"
-        return 0.0
-    amount, per_second = (parse_nanoseconds(raw), SECOND) if isinstance(raw, str) else (raw, 1)
-    if not abs(amount) <= _MAX_SECONDS * per_second:
-        raise ValueError("duration is out of range: at most 292 years")
-    return float(amount / per_second)
+    if isinstance(raw, str):
+        return parse_nanoseconds(raw) / SECOND if raw.strip() else 0.0  # An empty text means "not set".
+    check_range(raw)
+    return float(raw)
 
 
 def whole_seconds(seconds: float) -> int:

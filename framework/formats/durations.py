@@ -10,6 +10,13 @@ _UNITS = {"ns": 1, "us": 10**3, "µs": 10**3, "μs": 10**3, "ms": 10**6,
           "s": SECOND, "m": 60 * SECOND, "h": 3600 * SECOND, "d": 86400 * SECOND}  # fmt: skip
 _PART = re.compile(r"(?=\.?[0-9])([0-9]*)(?:\.([0-9]*))?(ns|us|µs|μs|ms|s|m|h|d)")
 _MAX_LENGTH = 1000  # in characters
+_MAX_SECONDS = (2**63 - 1) // SECOND  # Go's time.Duration
+
+
+def check_range(amount: float, per_second: int = 1) -> None:
+    """Raise ValueError if a duration is too long. It may be in a smaller unit, of which a second has ``per_second``."""
+    if not abs(amount) <= _MAX_SECONDS * per_second:
+        raise ValueError("duration is out of range: at most 292 years")
 
 
 def parse_nanoseconds(text: str) -> int:
@@ -19,7 +26,7 @@ def parse_nanoseconds(text: str) -> int:
         raise ValueError(f"invalid duration: it has more than {_MAX_LENGTH} characters")
     sign, body = (-1, text[1:]) if text.startswith("-") else (1, text.removeprefix("+"))
     if body.isascii() and body.isdigit():
-        return sign * int(body) * SECOND
+        body += "s"  # A plain number means seconds.
     total = end = 0
     while part := _PART.match(body, end):  # to search for the next one would take quadratic time
         fraction = part[2] or ""
@@ -28,4 +35,5 @@ def parse_nanoseconds(text: str) -> int:
         end = part.end()
     if not end or end != len(body):
         raise ValueError(f'invalid duration {text[:64]!r}: use seconds or a form such as "1h30m"')
+    check_range(total, SECOND)
     return sign * total

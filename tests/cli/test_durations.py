@@ -45,15 +45,17 @@ def test_durations_survive_being_written_and_read(nanoseconds: int) -> None:
     assert durations.parse(durations.format_go(nanoseconds)) == nanoseconds
 
 
+@pytest.mark.parametrize("digits", [11, 400, 5000])
 @pytest.mark.parametrize("unit", ["", "h"])
-def test_a_number_that_is_too_long_is_an_invalid_duration(unit: str) -> None:
+def test_a_number_that_is_too_long_is_an_invalid_duration(unit: str, digits: int) -> None:
     with pytest.raises(ValueError, match='invalid duration "999'):
-        durations.parse("9" * 5000 + unit)
+        durations.parse("9" * digits + unit)
 
 
 @pytest.mark.parametrize(
     ("text", "seconds"),
-    [("1d12h", 129600), (".5h", 1800), ("1.5d", 129600), ("1.h", 3600), (" 5s ", 5), ("+2d", 172800)],
-)
+    [("1d12h", 129600), (".5h", 1800), ("1.5d", 129600), ("1.h", 3600), (" 5s ", 5), ("+2d", 172800),
+     ("106751d", 106751 * 86400)],
+)  # fmt: skip
 def test_flags_and_the_api_accept_the_same_texts(text: str, seconds: int) -> None:
     assert durations.parse(text) / SECOND == parse_duration(text) == seconds
