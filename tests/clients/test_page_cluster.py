@@ -36,3 +36,8 @@ def test_a_sealed_member_is_shown_as_sealed(chromium, tmp_path, request):
     until(lambda: chromium.run(health) == ["healthy", "sealed"])
     chromium.open(f"{a.address}/ui/#/seal")
     chromium.wait_for_text("The other nodes of the cluster keep serving secrets.")
+
+    log_in(chromium, replace(a.server, token=a.client.auth.token.create(policies=["default"])["auth"]["client_token"]))
+    chromium.open(f"{a.address}/ui/#/cluster")
+    chromium.wait_for_text("You do not have permission to view the nodes.")
+    chromium.wait_for_text("You do not have permission to view the commit latency.")

@@ -128,6 +128,9 @@ export interface RequestOptions {
 /** A value for `hiddenWarnings`. */
 export const ALL_WARNINGS = /^/;
 
+/** Tells API clients how to continue a login. The UI asks for the second factor instead. */
+const MFA_WARNING = /subject to MFA validation/;
+
 /** The POST requests that change nothing that the user could check. */
 const READS_AND_LOGINS =
   /^sys\/(capabilities-self|wrapping\/lookup|leases\/lookup|control-group\/request|mfa\/validate)$|^auth\/.*\/(login|lookup)\b/;
@@ -286,7 +289,7 @@ export async function apiRequest<T = Data>(
   if (method !== "GET")
     reportWarnings(
       `${method} ${path}`,
-      warnings.filter((text) => !options?.hiddenWarnings?.test(text)),
+      warnings.filter((text) => !MFA_WARNING.test(text) && !options?.hiddenWarnings?.test(text)),
     );
   return {
     data: (hasEnvelope ? (value.data ?? {}) : value) as T,

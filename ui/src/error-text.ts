@@ -33,6 +33,13 @@ const REWORDINGS: [RegExp, string][] = [
     /^current_code was not accepted/,
     "The code from your current app, or the recovery code, was not accepted. Check it and try again.",
   ],
+  [/^current_code is required/, "Two-factor authentication is already on. Close this dialog to see its settings."],
+  [
+    /^the current password is wrong/,
+    "The current password is wrong. If you have just changed it, log in again with the new one.",
+  ],
+  [/^'key' must be a valid hex or base64 string/, "This is not a key. Check that you have copied all of it."],
+  [/^invalid key: failed to verify recovery key/, "This recovery key is wrong. The unseal key does not work here."],
   [/^the password is wrong/, "The password is wrong."],
   [/^the password has more than/, "This password is too long."],
   [

@@ -4,15 +4,19 @@ import { Button } from "./components/button";
 import { Collapsible } from "./components/collapsible";
 import { useQuery } from "./components/use-query";
 import { listNamespaces } from "./namespaces";
-import { unsavedChangesPrompt } from "./router";
+import { abandonUnsavedChanges, confirmDiscarding, routeHref } from "./router";
 import { session } from "./session";
 
 const namespaceLabel = (namespace: string): string => namespace || "root";
 
 /** Switch the session to a namespace, after confirmation if there are unsaved changes. */
 function switchNamespace(namespace: string): void {
-  const question = unsavedChangesPrompt();
-  if (!question || confirm(question)) session.switchNamespace(namespace);
+  if (!confirmDiscarding()) return;
+  abandonUnsavedChanges();
+  session.setNextNamespace(namespace);
+  // Only a reload stops everything that belongs to the old namespace, such as a running import or an Undo button.
+  history.pushState(null, "", routeHref("start"));
+  location.reload();
 }
 
 const currentNamespace = (): string => session.namespace.replace(/\/$/, "");

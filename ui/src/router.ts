@@ -23,23 +23,46 @@ export const DETAIL_PANE_ID = "detail";
 export const focusContent = (): void =>
   (document.getElementById(DETAIL_PANE_ID) ?? document.getElementById("content"))?.focus();
 
-let unsavedMessage = "";
+/** A question to ask before unsaved changes are discarded. */
+export interface Prompt {
+  message: string;
+}
 
-/** Return the confirmation prompt for discarding unsaved changes, or "" if there are none. */
-export const unsavedChangesPrompt = (): string => unsavedMessage;
+/** One for each component that has unsaved changes, the newest last. */
+let prompts: Prompt[] = [];
+
+export const currentPrompts = (): readonly Prompt[] => prompts;
+
+/** Return true if there are no unsaved changes, or if the user agrees to discard them. */
+export function confirmDiscarding(): boolean {
+  const newest = prompts.at(-1);
+  return !newest || confirm(newest.message);
+}
+
+/** Let the user leave the page without a confirmation, because its edits cannot be saved. */
+export function abandonUnsavedChanges(): void {
+  prompts = [];
+}
+
+/** Go to another route after the page's object was deleted. */
+export function leaveDeletedObject(...segments: string[]): void {
+  abandonUnsavedChanges();
+  navigate(...segments);
+}
 
 /** Check whether there are unsaved changes, or a form with input that has not been submitted. */
-export const hasUnsavedInput = (): boolean => Boolean(unsavedMessage || document.querySelector("form[data-typed]"));
+export const hasUnsavedInput = (): boolean => Boolean(prompts.length || document.querySelector("form[data-typed]"));
 
 /** While `isDirty`, ask for confirmation before the user navigates away or closes the tab. */
 export function useUnsavedChangesWarning(isDirty: boolean, message = "Leave without saving your changes?"): void {
   useLayoutEffect(() => {
     if (!isDirty) return;
-    const preventUnload = (event: Event): void => event.preventDefault();
-    unsavedMessage = message;
+    const prompt = { message };
+    const preventUnload = (event: Event): void => void (prompts.includes(prompt) && event.preventDefault());
+    prompts = [...prompts, prompt];
     addEventListener("beforeunload", preventUnload);
     return () => {
-      unsavedMessage = "";
+      prompts = prompts.filter((other) => other !== prompt);
       removeEventListener("beforeunload", preventUnload);
     };
   }, [isDirty, message]);
@@ -62,7 +85,7 @@ export function useRoute(): { page: string; path: string } {
     const handleHashChange = ({ oldURL }: HashChangeEvent): void => {
       const keepsWarnings = isOwnNavigation;
       isOwnNavigation = false;
-      if (unsavedMessage && !confirm(unsavedMessage)) {
+      if (!confirmDiscarding()) {
         history.pushState(null, "", oldURL);
         return;
       }

@@ -29,6 +29,8 @@ const storage = (): Storage => (hasPastedToken() ? sessionStorage : localStorage
 const setTabNamespace = (namespace: string): void =>
   sessionStorage.setItem(TAB_KEY, JSON.stringify([storage().getItem(LOGIN_KEY), namespace]));
 
+let namespaceUntilReload: string | null = null;
+
 export const session = {
   /** Whether this tab uses a pasted token rather than the shared login. */
   get hasPastedToken(): boolean {
@@ -39,6 +41,7 @@ export const session = {
   },
   /** The namespace of this tab, which a switch in another tab does not change. */
   get namespace(): string {
+    if (namespaceUntilReload !== null) return namespaceUntilReload;
     const [login, own] = JSON.parse(sessionStorage.getItem(TAB_KEY) ?? "[]") as [(string | null)?, string?];
     if (own !== undefined && login === storage().getItem(LOGIN_KEY)) return own;
     const shared = storage().getItem(NAMESPACE_KEY) ?? "";
@@ -55,11 +58,11 @@ export const session = {
   set pendingApprovals(requests: string) {
     storage().setItem(PENDING_APPROVALS_KEY, requests);
   },
-  /** Switch to another namespace, keeping the token. */
-  switchNamespace(namespace: string): void {
+  /** Choose the namespace that applies after a reload. Until then, requests still go to the current one. */
+  setNextNamespace(namespace: string): void {
+    namespaceUntilReload = session.namespace;
     storage().setItem(NAMESPACE_KEY, namespace);
     setTabNamespace(namespace);
-    notifyChanged("");
   },
   passwordChanged(): void {
     storage().removeItem(MUST_CHANGE_PASSWORD_KEY);
@@ -68,6 +71,7 @@ export const session = {
   /** Start a session. `pasted` means that the user entered an existing token, which then stays in this tab. */
   begin(token: string, namespace: string, { pasted = false, mustChangePassword = false } = {}): void {
     sessionStorage.clear();
+    namespaceUntilReload = null;
     const store = pasted ? sessionStorage : localStorage;
     store.removeItem(PENDING_APPROVALS_KEY);
     store.setItem(NAMESPACE_KEY, namespace); // before the token, which other tabs react to

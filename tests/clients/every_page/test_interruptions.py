@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from caveau.tests.clients.passkeys import scanned_code
 
 pytestmark = [pytest.mark.slow, pytest.mark.heavy]
 
@@ -21,6 +22,10 @@ def replace(ui, name, **data):
 
 def values(ui, name):
     return ui.api.read(f"secret/data/{name}")["data"]
+
+
+def _audit_device(file):
+    return {"type": "file", "options": {"file_path": file}}
 
 
 def text(ui):
@@ -110,6 +115,59 @@ def test_disable_spares_a_new_mount_at_the_same_path(ui):
     assert not ui.api.call("GET", "sys/mounts/replaced").ok
 
 
+@pytest.mark.parametrize(
+    ("address", "button", "path", "first", "second"),
+    [
+        ("policies/swapped", "Delete", "sys/policies/acl/swapped", {"policy": "# first"}, {"policy": "# second"}),
+        ("applications/swapped", "Delete application", "identity/oidc/client/swapped", {}, {}),
+        ("authority/pki/", "Delete", "pki/roles/a", {"allowed_domains": "a.lan"}, {"allowed_domains": "b.lan"}),
+        ("audit", "Disable", "sys/audit/swapped", _audit_device("discard"), _audit_device("stdout")),
+    ],
+)
+def test_delete_spares_a_new_object_of_the_same_name(ui, address, button, path, first, second):
+    ui.api.write(path, first)
+    ui.open(address, button)
+    ui.api.require("DELETE", path)
+    ui.api.write(path, second)
+    ui.probe("press", button)
+    assert (_CHANGED in ui.probe("alerts"), ui.page.run("return probe.writes")) == (True, [])
+    ui.open(address, button)
+    ui.probe("press", button)
+    assert ui.page.run("return probe.writes") == [{"path": path, "status": 204}]
+
+
+def test_purging_spares_a_secret_that_was_deleted_later(ui):
+    button = "Permanently delete old-secret"
+    ui.open("deleted/secret/", button)
+    put(ui, "old-secret", username="theirs")
+    ui.api.require("DELETE", "secret/metadata/old-secret")
+    ui.probe("press", button)
+    assert _CHANGED in ui.probe("alerts")
+    ui.open("deleted/secret/", button)
+    assert "1 earlier secret" in text(ui)
+    ui.probe("press", button)
+    assert not ui.api.call("GET", "secret/deleted/old-secret").ok
+
+
+def test_a_transit_key_is_neither_created_again_nor_deleted_unseen(ui):
+    def create():
+        ui.api.write("transit/keys/a")
+        ui.api.write("transit/keys/a/config", {"deletion_allowed": True})
+
+    create()
+    ui.open("encryption")
+    ui.api.require("DELETE", "transit/keys/a")
+    ui.probe("submit", 0, [(0, "text")])
+    assert "not found" in ui.probe("alerts")
+    assert not ui.api.call("GET", "transit/keys/a").ok
+    create()
+    ui.api.write("transit/keys/a/rotate")
+    ui.probe("press", "Delete key")
+    ui.probe("press", "Delete key")
+    assert _CHANGED in ui.probe("alerts")
+    assert ui.api.call("GET", "transit/keys/a").ok
+
+
 def test_ones_own_write_of_a_secret_is_no_conflict(ui):
     put(ui, "lost", username="old")
     ui.open("secrets/secret/lost", "Edit")
@@ -162,10 +220,26 @@ def test_closing_a_dialog_during_its_request_must_be_confirmed(ui, button):
     assert ui.page.run("return document.querySelector('dialog').open")
 
 
-@pytest.mark.parametrize("address", ["audit", "snapshots", "tokens"])
+@pytest.mark.parametrize("address", ["audit", "seal", "snapshots", "tokens"])
 def test_a_page_says_what_the_user_may_not_see(ui, address):
     with ui.page.in_new_tab():
         ui.prepare_tab()
         ui.page.run_before_each_page(f"if (window.probe) localStorage['caveau-token'] = '{ui.api.token('default')}'")
         ui.load(address)
         assert "You do not have permission" in text(ui)
+
+
+def test_a_lost_response_does_not_hide_that_2fa_is_on(ui):
+    token = ui.api.log_in("careful")["client_token"]
+    with ui.page.in_new_tab():
+        ui.prepare_tab()
+        ui.page.run_before_each_page(f"if (window.probe) localStorage['caveau-token'] = '{token}'")
+        ui.open("account", "Set up authenticator")
+        ui.page.fill("Code from the app", scanned_code(ui.page))
+        lose_next_response(ui)
+        ui.probe("press", "Verify code")
+        ui.probe("press", "Verify code")
+        assert "already on" in ui.probe("alerts")
+        ui.page.run("window.confirm = (question) => void (window.question = question)")
+        ui.probe("press", "Close")
+        assert "keep it in your app" in ui.page.run("return window.question")

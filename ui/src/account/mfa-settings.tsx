@@ -1,7 +1,7 @@
 import { Smartphone } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Data, post } from "../api";
+import { type Data, hasStatus, post } from "../api";
 import { Card } from "../components/card";
 import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
@@ -137,19 +137,27 @@ function ConfirmKey(props: {
   const own = useQuery(async () => (hasPasskey && !replaces ? fetchOwnPasskeys() : null), [hasPasskey, replaces]).value;
   const [removePasskeys, setRemovePasskeys] = useState(false);
   const [password, setPassword] = useState("");
+  const [mayBeEnabled, setMayBeEnabled] = useState(false);
   useUnsavedChangesWarning(
     true,
-    "Close without entering a code? Your two-factor authentication settings will not change.",
+    mayBeEnabled
+      ? "Your logins may already need this key, so keep it in your app, and create new recovery codes. Close this dialog?"
+      : "Close without entering a code? Your two-factor authentication settings will not change.",
   );
-  const enable = async (): Promise<void> =>
-    onEnabled(
-      await post<NewCodes>(`${MFA_SELF_PATH}/enable`, {
-        key: totpSecretOf(totpKey),
-        code,
-        ...(replaces ? await currentFactor(currentCode) : {}),
-        ...(removePasskeys ? { remove_passkeys: true, password } : {}),
-      }),
-    );
+  const enable = async (): Promise<void> => {
+    const request = {
+      key: totpSecretOf(totpKey),
+      code,
+      ...(replaces ? await currentFactor(currentCode) : {}),
+      ...(removePasskeys ? { remove_passkeys: true, password } : {}),
+    };
+    try {
+      onEnabled(await post<NewCodes>(`${MFA_SELF_PATH}/enable`, request));
+    } catch (error) {
+      if (hasStatus(error, 0)) setMayBeEnabled(true);
+      throw error;
+    }
+  };
   return (
     <Form action={enable} submitLabel="Verify code">
       <p>

@@ -16,7 +16,7 @@ import { useDraft } from "../components/use-draft";
 import { useQuery } from "../components/use-query";
 import { useChanges } from "../guides/changes";
 import { GUIDES_ROUTE } from "../guides/guide";
-import { navigate, routeHref } from "../router";
+import { leaveDeletedObject, routeHref } from "../router";
 import { verbatim } from "../translation";
 import { addressOf } from "./address";
 import { AddressForm } from "./address-form";
@@ -119,7 +119,7 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
               <ConfirmButton
                 label="Delete application"
                 question={`Delete ${verbatim(name)}? Users can then no longer log in to it, and its refresh tokens stop working.`}
-                action={() => deleteApplication(name, client).then(() => navigate(APPLICATIONS_ROUTE))}
+                action={() => deleteApplication(name, client).then(() => leaveDeletedObject(APPLICATIONS_ROUTE))}
               />
             ) : null}
           </>

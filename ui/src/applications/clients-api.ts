@@ -1,6 +1,7 @@
 // Applications are OIDC clients of the default provider.
 
 import { ApiError, encodePath, get, nullIfDenied, nullOnStatus, post, remove } from "../api";
+import { requireUnchanged } from "../components/unchanged";
 import type { Changes } from "../guides/changes";
 import type { ClientUris } from "./address";
 import { type Preset, SCOPES } from "./presets";
@@ -97,9 +98,10 @@ export async function saveAudience(
   if (previous) await removeAssignment(name);
 }
 
-export async function deleteApplication(name: string, { assignments }: Client): Promise<void> {
+export async function deleteApplication(name: string, shown: Client): Promise<void> {
+  await requireUnchanged(shown, get<Client>(clientPath(name)));
   await remove(clientPath(name));
-  if (assignments.includes(assignmentName(name))) await removeAssignment(name);
+  if (shown.assignments.includes(assignmentName(name))) await removeAssignment(name);
 }
 
 /** Delete a client's own assignment. It is harmless if it stays, because another client uses it or access is denied. */

@@ -4,6 +4,7 @@ import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { usePolling, useQuery } from "../components/use-query";
 import type { SealStatus } from "../dashboard/seal-status";
+import { session } from "../session";
 import { CommitLatencyChart } from "./commit-chart";
 import type { CommitTrace } from "./commit-latency";
 import { type HaNode, HaNodesTable } from "./ha-nodes";
@@ -29,7 +30,7 @@ export function ClusterPage(): JSX.Element {
       !isRaft && leader.ha_enabled ? readIfAllowed<{ nodes: HaNode[] }>("sys/ha-status") : null,
     ]);
     const nodes = haStatus?.nodes ?? [];
-    return { status, leader, nodes, members: Object.values(state?.servers ?? {}), commits: traces?.commits ?? [] };
+    return { status, leader, nodes, members: state && Object.values(state.servers ?? {}), commits: traces?.commits };
   }, []);
   usePolling(query.reload, POLL_INTERVAL_SECONDS);
   return (
@@ -39,11 +40,13 @@ export function ClusterPage(): JSX.Element {
         {({ status, leader, nodes, members, commits }) =>
           status.storage_type === "raft" ? (
             <>
-              <MembersTable members={members} />
-              {leader.is_self ? (
+              {members ? <MembersTable members={members} /> : <Unavailable subject="the nodes" />}
+              {!leader.is_self ? (
+                <LeaderLink address={leader.leader_address} />
+              ) : commits ? (
                 <CommitLatencyChart commits={commits} />
               ) : (
-                <LeaderLink address={leader.leader_address} />
+                <Unavailable subject="the commit latency" />
               )}
             </>
           ) : leader.ha_enabled ? (
@@ -54,6 +57,17 @@ export function ClusterPage(): JSX.Element {
         }
       </QueryResult>
     </>
+  );
+}
+
+/** Says why `readIfAllowed` has returned nothing. */
+function Unavailable({ subject }: { subject: string }): JSX.Element {
+  return (
+    <p class="quiet">
+      {session.namespace
+        ? `You can view ${subject} only in the root namespace.`
+        : `You do not have permission to view ${subject}.`}
+    </p>
   );
 }
 

@@ -6,8 +6,7 @@ const formatMs = (seconds: number): string => `${(seconds * 1000).toFixed(second
 
 /** Renders a stacked bar chart of recent commit latencies, clipped at the 95th percentile. */
 export function CommitLatencyChart({ commits }: { commits: CommitTrace[] }): JSX.Element {
-  if (!commits.length)
-    return <p class="quiet">There are no commits yet, or you do not have permission to view them.</p>;
+  if (!commits.length) return <p class="quiet">There are no commits yet.</p>;
   const breakdowns = commits.map(breakDownLatency);
   const mean = (part: LatencyPart): number =>
     breakdowns.reduce((sum, sample) => sum + sample[part], 0) / breakdowns.length;

@@ -23,7 +23,7 @@ export function MembersTable({ members }: { members: Member[] }): JSX.Element {
   return (
     <Table
       headers={["Node", "Address", "Role", "Health", "Log index", "Last contact"]}
-      emptyText="The leader is not responding, or you do not have permission to view the nodes."
+      emptyText="The leader has not reported any nodes yet."
       rows={members.map((member) => [
         member.id,
         member.address,

@@ -1,7 +1,7 @@
 import { X } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { unsavedChangesPrompt } from "../router";
+import { currentPrompts } from "../router";
 import { session } from "../session";
 import { Button } from "./button";
 import { LoadFailures } from "./load-failures";
@@ -25,11 +25,13 @@ export const mayCloseDialog = (dialog?: Element | null): boolean =>
 export function Dialog({ title, onClose, children }: Props): JSX.Element {
   const elementRef = useRef<HTMLDialogElement>(null);
   const titleId = useId();
-  const [promptOnOpen] = useState(unsavedChangesPrompt); // closing does not discard changes on the page behind
+  const [promptsOnOpen] = useState(currentPrompts); // closing does not discard changes on the page behind
   const handleClose = (): void => {
     if (!session.token) return;
-    const prompt = unsavedChangesPrompt();
-    if (prompt === promptOnOpen ? mayCloseDialog(elementRef.current) : confirm(prompt)) onClose();
+    const prompt = currentPrompts()
+      .filter((each) => !promptsOnOpen.includes(each))
+      .at(-1);
+    if (prompt ? confirm(prompt.message) : mayCloseDialog(elementRef.current)) onClose();
     else elementRef.current?.showModal(); // browsers do not let us cancel a second Escape
   };
   useLayoutEffect(() => {

@@ -44,8 +44,11 @@ export function Toast(): JSX.Element {
     addEventListener(TOAST_EVENT, handleToast);
     return () => removeEventListener(TOAST_EVENT, handleToast);
   }, []);
-  // A message can name a secret, so it must not stay on the login page.
-  useEffect(() => session.subscribe(() => void (session.token || setMessage({ text: "" }))), []);
+  // A message can name a secret, so it must not stay on the login page. Undo must not act for another login.
+  useEffect(
+    () => session.subscribe(() => setMessage((shown) => (session.token && !shown.undo ? shown : { text: "" }))),
+    [],
+  );
   useLayoutEffect(() => {
     elementRef.current?.hidePopover?.(); // Older browsers lack popovers, and show the element anyway.
     elementRef.current?.showPopover?.(); // re-showing raises it above dialogs opened since

@@ -1,4 +1,5 @@
 import { useState } from "preact/hooks";
+import { useUnsavedChangesWarning } from "../router";
 import { applyEdits, EditConflictError, type Edits } from "./draft";
 import { isSameValue } from "./same-value";
 
@@ -56,6 +57,7 @@ export function useDraft<T extends object>(loaded: T, { read, write, sets }: Dra
     });
   };
   const isDirty = Object.keys(edits).length > 0;
+  useUnsavedChangesWarning(isDirty);
   const save = async (): Promise<void> => {
     if (!isDirty) return;
     const current = await read();

@@ -6,7 +6,6 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
 import { useDraft } from "../components/use-draft";
-import { useUnsavedChangesWarning } from "../router";
 import { MultilineListField, rowsFor } from "./list-field";
 import { humanize, type Setting, type Settings } from "./openapi";
 
@@ -94,7 +93,6 @@ export function SettingsForm({
     return onSubmit({ ...Object.fromEntries(existing), ...Object.fromEntries(changed) });
   };
   const draft = useDraft(currentValues, { read, write });
-  useUnsavedChangesWarning(draft.isDirty);
   // An action, or a new item with the default settings, needs no edits.
   const save = async (): Promise<unknown> => (draft.isDirty ? draft.save() : write({}, await read()));
   const renderField = ([name, setting]: [string, Setting]): JSX.Element => {

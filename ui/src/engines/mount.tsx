@@ -10,7 +10,7 @@ import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { describeRetention } from "../format";
 import { UserpassUsers } from "../identity/userpass-users";
-import { navigate, routeHref } from "../router";
+import { leaveDeletedObject, routeHref } from "../router";
 import { listDisabledMounts, mayRestoreMounts, restoreMount } from "./disabled-mounts";
 import { fetchMountForPath, type Mount, type MountKind, sysMountPath } from "./mounts";
 import { type TuneConfig, TuneForm } from "./tuning";
@@ -57,7 +57,7 @@ export function MountPage({ path }: { path: string }): JSX.Element {
       `${mountPath} disabled.`,
       latest?.kind === kind && latest.path === mountPath ? () => restoreMount(latest) : undefined,
     );
-    navigate("engines");
+    leaveDeletedObject("engines");
   };
   return (
     <>

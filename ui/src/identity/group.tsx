@@ -6,7 +6,7 @@ import { ConfirmButton } from "../components/confirm-button";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { navigate } from "../router";
+import { leaveDeletedObject } from "../router";
 import { verbatim } from "../translation";
 import { GrantsCard } from "./grants";
 import { GroupMembersCard } from "./group-members";
@@ -27,7 +27,7 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
   }, [path]);
   const handleDelete = async (): Promise<void> => {
     await remove(encodePath(path));
-    navigate("people");
+    leaveDeletedObject("people");
   };
   return (
     <>

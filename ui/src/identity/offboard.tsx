@@ -7,7 +7,7 @@ import { Dialog } from "../components/dialog";
 import { saveTextAsFile } from "../components/download";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
-import { navigate, useUnsavedChangesWarning } from "../router";
+import { leaveDeletedObject, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
 import { ApplicationSessionsNotice } from "./application-sessions";
 import { describeAlias, type Entity, entityDisplayName } from "./model";
@@ -101,7 +101,7 @@ export function RemovalButton({
   const [report, setReport] = useState<[string, string[]][] | null>(null);
   const leave = (): void => {
     setReport(null);
-    navigate(nextRoute);
+    leaveDeletedObject(nextRoute);
   };
   const offboard = async (): Promise<void> => {
     const { data, warnings } = await save<OffboardReport>(path, body, ALL_WARNINGS); // The report has them.

@@ -1,6 +1,6 @@
 import { apiRequest, hasStatus, nullIfDenied } from "../api";
 import { showToast } from "../components/toast";
-import { unsavedChangesPrompt } from "../router";
+import { confirmDiscarding } from "../router";
 import { session } from "../session";
 
 const UNREACHABLE_PROMPT =
@@ -15,8 +15,7 @@ const NOT_REVOKED_NOTICE =
  * Returns false if the user has chosen to stay logged in.
  */
 export async function logOut(reason = ""): Promise<boolean> {
-  const prompt = reason ? "" : unsavedChangesPrompt();
-  if (prompt && !confirm(prompt)) return false;
+  if (!reason && !confirmDiscarding()) return false;
   try {
     await revokeLogin({ token: session.token, namespace: session.namespace });
     session.end(reason);

@@ -1,9 +1,10 @@
 import { FileText, Trash2 } from "lucide-preact";
 import type { ComponentChildren, JSX } from "preact";
-import { encodePath, remove } from "../api";
+import { encodePath, get, remove } from "../api";
 import { Card } from "../components/card";
 import { ConfirmButton } from "../components/confirm-button";
 import { ListItem } from "../components/list-item";
+import { requireUnchanged } from "../components/unchanged";
 import { AUDIT_DEVICES_PATH } from "./paths";
 
 export interface AuditDevice {
@@ -26,7 +27,11 @@ const deviceTarget = ({ options }: AuditDevice): ComponentChildren =>
 
 /** Lists the audit devices, with buttons to add and disable them. */
 export function AuditDevicesCard({ devices, mayChange, onChanged, addButton }: Props): JSX.Element {
-  const disable = async (path: string): Promise<void> => {
+  const disable = async (path: string, device: AuditDevice): Promise<void> => {
+    await requireUnchanged(
+      device,
+      get<Record<string, AuditDevice>>(AUDIT_DEVICES_PATH).then((all) => all[path]),
+    );
     await remove(`${AUDIT_DEVICES_PATH}/${encodePath(path.replace(/\/$/, ""))}`);
     onChanged();
   };
@@ -45,7 +50,7 @@ export function AuditDevicesCard({ devices, mayChange, onChanged, addButton }: P
                 label="Disable"
                 icon={Trash2}
                 question={`Disable ${path}? Existing log entries are kept.`}
-                action={() => disable(path)}
+                action={() => disable(path, device)}
               />
             ) : null}
           </ListItem>

@@ -11,11 +11,11 @@ import { useQuery } from "../components/use-query";
 import type { SealStatus } from "../dashboard/seal-status";
 import { SEAL_PATH } from "./paths";
 
-/** Check whether other nodes may be serving the same data. Without permission to list them, assume that they are. */
-async function hasOtherNodes(): Promise<boolean> {
+/** Check whether other nodes may be serving the same data. Null if the user cannot list them. */
+async function hasOtherNodes(): Promise<boolean | null> {
   if (!(await get<{ ha_enabled: boolean }>("sys/leader")).ha_enabled) return false;
   const status = await nullOnStatus(get<{ nodes: unknown[] }>("sys/ha-status"), 403, 404, 503);
-  return status?.nodes.length !== 1;
+  return status && status.nodes.length !== 1;
 }
 
 /** Shows the seal status and a button that seals the server. */
@@ -53,7 +53,14 @@ export function SealPage(): JSX.Element {
                   ["Storage", status.storage_type],
                 ]}
               />
-              {isCluster ? (
+              {!maySeal ? (
+                <p>You do not have permission to seal the server.</p>
+              ) : isCluster === null ? (
+                <p>
+                  <strong>This seals only the node that receives the request.</strong> You cannot list the nodes. If
+                  there are others, they keep serving secrets until you seal each at its own address.
+                </p>
+              ) : isCluster ? (
                 <p>
                   <strong>This seals only the node that receives the request.</strong> The other nodes of the cluster
                   keep serving secrets. If you suspect a breach, seal each node at its own address, or stop its process.
@@ -66,10 +73,10 @@ export function SealPage(): JSX.Element {
               )}
               {maySeal ? (
                 <ConfirmButton
-                  label={isCluster ? "Seal this node" : "Seal the server"}
+                  label={isCluster !== false ? "Seal this node" : "Seal the server"}
                   question={
-                    isCluster
-                      ? `This node will be unavailable until ${unsealCondition}. The other nodes stay unsealed.`
+                    isCluster !== false
+                      ? `This node will be unavailable until ${unsealCondition}. ${isCluster ? "The" : "Any"} other nodes stay unsealed.`
                       : `The server will be unavailable until ${unsealCondition}.`
                   }
                   action={seal}

@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { routeHref } from "../router";
+import { abandonUnsavedChanges, routeHref } from "../router";
 
 /** The guide that creates a CA for one domain is `#/new-authority/DOMAIN`. */
 export const NEW_AUTHORITY_ROUTE = "new-authority";
@@ -14,7 +14,7 @@ export function ForbiddenDomainNotice({ domain, permitted }: { domain: string; p
         also install on your devices.
       </p>
       <p>
-        <a class="button" href={routeHref(NEW_AUTHORITY_ROUTE, domain)}>
+        <a class="button" href={routeHref(NEW_AUTHORITY_ROUTE, domain)} onClick={abandonUnsavedChanges}>
           Create a CA for {domain}
         </a>
       </p>

@@ -8,10 +8,11 @@ import { DialogButton } from "../components/dialog-button";
 import { ListItem } from "../components/list-item";
 import { QueryResult } from "../components/query-result";
 import { SearchableList } from "../components/searchable-list";
+import { requireUnchanged } from "../components/unchanged";
 import { useQuery } from "../components/use-query";
 import { showToast } from "../components/toast";
 import { formatDuration } from "../format";
-import { listRoles, type PkiRole } from "./ca-api";
+import { listRoles, type PkiRole, readRole } from "./ca-api";
 import { RoleForm } from "./role-form";
 
 const describeRole = ({ allowed_domains, allow_any_name, max_ttl }: PkiRole): string =>
@@ -38,7 +39,9 @@ export function RolesCard({ mount, onChanged }: { mount: string; onChanged: () =
     onChanged();
     query.reload();
   };
-  const deleteRole = async ({ name }: PkiRole): Promise<void> => {
+  const deleteRole = async (role: PkiRole): Promise<void> => {
+    const { name } = role;
+    await requireUnchanged(role, readRole(mount, name));
     await remove(`${encodePath(mount)}roles/${encodeURIComponent(name)}`);
     showToast(`Role ${name} deleted.`);
     onChanged();

@@ -8,7 +8,8 @@ import { DialogButton } from "../components/dialog-button";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { RelativeTime } from "../components/relative-time";
-import { navigate, useUnsavedChangesWarning } from "../router";
+import { requireUnchanged } from "../components/unchanged";
+import { leaveDeletedObject, useUnsavedChangesWarning } from "../router";
 import type { KvMount } from "../secrets/kv";
 import { verbatim } from "../translation";
 import { PolicyHolders } from "./holders";
@@ -76,9 +77,12 @@ export function PolicyEditor({ name, stored, mayDelete, kvs }: Props): JSX.Eleme
   };
   const closeQuestion = (): void => setDenials([]);
   const handleDelete = async (): Promise<void> => {
+    await requireUnchanged(
+      savedText,
+      get<StoredPolicy>(path).then(({ policy }) => policy),
+    );
     await remove(path);
-    setSavedText(draft);
-    navigate("policies");
+    leaveDeletedObject("policies");
   };
   const appendRule = (rule: string): void => {
     const existing = draft === EXAMPLE_POLICY && !savedText ? "" : draft.trimEnd();

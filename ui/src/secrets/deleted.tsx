@@ -10,6 +10,7 @@ import { ListItem } from "../components/list-item";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { SearchableList } from "../components/searchable-list";
+import { requireUnchanged } from "../components/unchanged";
 import { useQuery } from "../components/use-query";
 import { fetchMountForPath } from "../engines/mounts";
 import { formatDateTime } from "../format";
@@ -103,7 +104,16 @@ function DeletedRow(props: { kv: KvMount; name: string; may?: CapabilityCheck; o
     : earlier
       ? ` and ${earlierSecrets(earlier)}`
       : "";
+  const requireShown = async (): Promise<void> => {
+    if (details) await requireUnchanged(details, get<DeletedSecret>(path));
+  };
+  const purge = async (): Promise<void> => {
+    await requireShown();
+    await remove(path);
+    onPurged();
+  };
   const restore = async (): Promise<void> => {
+    await requireShown();
     await restoreDeletedSecret(kv, name);
     navigate("secrets", kv.path + name);
   };
@@ -123,7 +133,7 @@ function DeletedRow(props: { kv: KvMount; name: string; may?: CapabilityCheck; o
           label={`Permanently delete ${verbatim(name)}`}
           icon={Trash2}
           question={`Permanently delete ${verbatim(name)}${earlierNote}? This cannot be undone.`}
-          action={() => remove(path).then(onPurged)}
+          action={purge}
         />
       ) : null}
     </ListItem>

@@ -4,6 +4,7 @@ import { encodePath, post } from "../api";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { fromBase64, toBase64 } from "./base64";
+import { readKey } from "./keys-api";
 
 interface Props {
   /** Returns the API path of an operation on the key. */
@@ -25,6 +26,7 @@ export function EncryptDecryptForms({ path, mayEncrypt, mayDecrypt }: Props): JS
   };
   const encrypt = (): Promise<void> =>
     convert({ plaintext, ciphertext: "" }, async () => {
+      await readKey(path("keys")); // If the key has been deleted, encrypting would create a new one.
       const response = await post<typeof texts>(encodePath(path("encrypt")), { plaintext: toBase64(plaintext) });
       return { ciphertext: response.ciphertext };
     });

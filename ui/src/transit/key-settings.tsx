@@ -7,6 +7,7 @@ import { Field } from "../components/field";
 import { SaveForm } from "../components/save-form";
 import { Select } from "../components/select";
 import { showToast } from "../components/toast";
+import { requireUnchanged } from "../components/unchanged";
 import { useDraft } from "../components/use-draft";
 import { formatDuration } from "../format";
 import { verbatim } from "../translation";
@@ -35,6 +36,7 @@ export function KeySettings(props: KeyProps & { onDeleted: () => void }): JSX.El
     Number(draft.values.auto_rotate_period),
   ]);
   const deleteKey = async (): Promise<void> => {
+    await requireUnchanged(info, readKey(path));
     await remove(encodePath(path));
     showToast(`${verbatim(info.name)} deleted.`);
     onDeleted();

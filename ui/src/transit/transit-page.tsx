@@ -8,6 +8,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts } from "../engines/mounts";
+import { confirmDiscarding } from "../router";
 import { verbatim } from "../translation";
 import { TransitKeyCard } from "./key-card";
 import { NewKeyButton } from "./new-key";
@@ -34,6 +35,8 @@ export function TransitPage(): JSX.Element {
     setDeletedKey(deleted);
     query.reload();
   };
+  // The reload renders the page again, which puts the selection back.
+  const select = (key: string): void => (confirmDiscarding() ? setSelectedKey(key) : query.reload());
   return (
     <>
       <PageTitle
@@ -59,7 +62,7 @@ export function TransitPage(): JSX.Element {
                   <Select
                     label="Key"
                     value={key}
-                    onValueChange={setSelectedKey}
+                    onValueChange={select}
                     options={keys.map((option) => [option, verbatim(option)])}
                   />
                   <TransitKeyCard
