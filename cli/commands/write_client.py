@@ -17,7 +17,7 @@ from ..invocation import Invocation
 _ROOT = Path(__file__).parents[2]
 # tests/cli/commands/test_write_client.py follows the imports of each command, and names any module that is missing.
 _MODULES = """
-    cli/* cli/commands/* agent/program/**/* agent/template/*
+    common/**/* cli/* cli/commands/* agent/program/**/* agent/template/*
     agent/errors agent/held_secret agent/inheritance agent/lifetimes agent/process_tree agent/supervisor agent/tokens
     agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts
     framework/backoff framework/clock framework/errors framework/event_types framework/moved
