@@ -1,6 +1,5 @@
 """Caveau: a self-hosted secrets server that speaks the HashiCorp Vault HTTP API."""
 
-import sys
 from typing import TYPE_CHECKING
 
 __version__: str
@@ -19,16 +18,3 @@ if not TYPE_CHECKING:
 
         globals()[name] = version()
         return globals()[name]
-
-    class _OldModuleNames:
-        """Loads ``framework.moved`` if an old module name is imported before the framework, which is slow to import."""
-
-        @staticmethod
-        def find_spec(name: str, path: object = None, target: object = None) -> object:
-            if not name.startswith(f"{__name__}."):
-                return None
-            from importlib import import_module
-
-            return import_module(".framework.moved", __name__).FINDER.find_spec(name)
-
-    sys.meta_path.append(_OldModuleNames)

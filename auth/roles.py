@@ -25,11 +25,11 @@ from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, cast
 import orjson
 
 from ..framework import Auth, Engine, Field, Params, Request, delete, list_, read
-from ..framework.deprecated import old_members
 from ..framework.errors import InvalidRequest, existing
 from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.messages import NOTHING
+from ..framework.overrides import reject_skipped_overrides
 from ..framework.params import PageParams
 from ..framework.records import record_class
 from ..framework.settings import Settings
@@ -78,7 +78,6 @@ class RoleName(Params):
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME)]
 
 
-@old_members(change="upsert_role", role="get_role", role_behind="role_for_token")
 class StoredRoles(Generic[R], Engine):
     """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
@@ -87,6 +86,7 @@ class StoredRoles(Generic[R], Engine):
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()
+        reject_skipped_overrides(cls, change="upsert_role", role="get_role", role_behind="role_for_token")
         if stored := cls.__dict__.get("stored"):
             cls._role_cache = Memo(lambda key, raw: stored.load(raw), _ROLE_CACHE_SIZE)
 

@@ -398,7 +398,3 @@ def _strip_newline(password: str) -> str:
 
 def _encode_password(password: str) -> bytes:
     return password.encode("utf-8", "surrogatepass")
-
-
-# Plugins of earlier releases import these names.
-hash_of = resolve_password_hash

@@ -9,8 +9,6 @@ The modules directly in this package define that API. The subpackages contain in
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from . import moved as moved  # installs the finder for old module names
-
 if TYPE_CHECKING:
     from .engine import Context, Engine, System
     from .errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, PermissionDenied, Unavailable, existing

@@ -63,10 +63,6 @@ class Clock:
         """Whether the system time has jumped, and is not trusted yet."""
         return False
 
-    def uptime(self) -> float:
-        """Return ``monotonic``. Plugins of 0.4.0 may call this."""
-        return self.monotonic()
-
     def is_due(self, deadline: float) -> bool:
         """Return whether a stored deadline has come, at the expiry index's precision of a millisecond."""
         return int(deadline * 1000) <= int(self.time() * 1000)

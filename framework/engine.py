@@ -161,9 +161,6 @@ class System(Protocol):
     def user_created(self, storage: View, name: str) -> None:
         """Clear the failed logins recorded for a new user's name, once the transaction of ``storage`` is committed."""
 
-    async def user_deleted(self, storage: View, name: str) -> None:
-        """Deprecated, and has no effect: a user's passkeys belong to the entity, which outlives the account."""
-
     async def revoke_other_sessions(self, req: Request, name: str) -> list[str] | None:
         """Revoke the sessions of the user with this alias name, except the caller's, in the transaction of ``req``.
         Call this only if the caller has proved that it knows the user's password. Pass on the returned warnings, which

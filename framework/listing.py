@@ -36,9 +36,3 @@ async def list_recursive(view: ReadView | Physical, prefix: str, limit: int = 0)
                 if limit and len(keys) >= limit:
                     return keys
     return keys
-
-
-# Plugins of earlier releases import these names.
-leaves = list_recursive
-listed = list_response
-listed_whole = recursive_list_response

@@ -9,13 +9,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Generic, TypeVar
 
-from .deprecated import old_members
 from .recent_cache import LONG_IDLE_SECONDS, RecentCache
 
 T = TypeVar("T")
 
 
-@old_members(knows="is_cached", remember="prime")
 class Memo(Generic[T]):
     """``decode(key, raw)`` with a cache of ``limit`` entries. Decoded values are shared, so do not change them."""
 

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import field
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
-from .deprecated import old_members
 from .records import record_class
 from .storage import View
 
@@ -37,7 +36,6 @@ NOT_ASKED: Final = object()
 """The value of ``existing`` if the route has no ``exists`` method, or it was not called."""
 
 
-@old_members(ask="send")
 class Caller(Protocol):
     """A client on whose behalf an engine makes subrequests, for example to move or copy secrets.
 
@@ -109,7 +107,6 @@ class Trial:
     addresses: Sequence[str]
 
 
-@old_members(further="subrequests")
 @record_class(slots=True)
 class Request:
     """One operation on one path of a mount."""

@@ -22,7 +22,6 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 
-from .deprecated import old_keywords, old_members
 from .errors import CaveauError, InvalidRequest
 from .messages import Advice
 from .records import record_class
@@ -55,8 +54,6 @@ _DEFAULT_WIRES: dict[Any, Wire] = {
 _NO_METADATA: Mapping[Any, Any] = MappingProxyType({})
 
 
-@old_members(answered="response_type")
-@old_keywords(answered="response_type")
 @record_class(frozen=True, slots=True)
 class Field:
     """Describes a parameter. Attach it with ``Annotated[type, Field("...")]``."""
@@ -84,7 +81,6 @@ class Field:
     wrong_names: tuple[str, ...] = ()  # names that users try for this restriction; see ``misspellings``
 
 
-@old_members(better="is_overridden")
 @record_class(frozen=True, slots=True)
 class Spec:
     """A resolved field of a parameter class."""

@@ -40,7 +40,7 @@ else:
 
         return make if cls is None else make(cls)
 
-    dataclass = record_class  # the former name, which plugins import
+    dataclass = record_class  # part of the public API
 
 
 @cache

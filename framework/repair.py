@@ -37,15 +37,6 @@ class RepairResult(StrEnum):
     LOST = "Lost, and failing requests until you write them again or delete them"
     FROM_RECOVERY_SHARES = "Lost, and recreated from the recovery keys that you provided, which could not be verified"
     NEEDS_RECOVERY_SHARES = "Lost until you run this command with -config, and with your recovery keys in -keys-file"
-    # Other names, which plugins may use
-    OBSOLETE = REPAIRED
-    AMBIGUOUS = FROM_SNAPSHOT = REQUESTED = OLDER
-    NEW_GENERATION = REVOCATION_RESTARTED = REVOKED
-    RESET = WITHHELD = DISCARDED
-    DENIED = LOST
-
-
-Fate = RepairResult  # Plugins of earlier releases import this name.
 
 
 @record_class(frozen=True, slots=True)

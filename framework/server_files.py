@@ -11,7 +11,6 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 from typing import Final
 
-from .deprecated import old_keywords, old_members
 from .errors import InvalidRequest
 from .host.files import decode_file_text
 from .tls.trust import certificates_in, read_certificates
@@ -20,8 +19,6 @@ _log = logging.getLogger(__name__)
 _MAX_FILE_BYTES = 1 << 20
 
 
-@old_members(all="allows_all")
-@old_keywords(folder="directory")
 class ServerFiles:
     """The files that a mount may use: those below ``directory``. ``/`` allows all files, and an empty string none."""
 
@@ -35,7 +32,6 @@ class ServerFiles:
         """
         return self._directory == "/"
 
-    @old_keywords(given="setting")
     def path(self, setting: str) -> str:
         """Return the path of a file, directory or socket unchanged. Raises PermissionError if the mount may not use
         it.
@@ -47,13 +43,11 @@ class ServerFiles:
             raise PermissionError("this mount may not use the file")
         return setting
 
-    @old_keywords(given="setting")
     def check(self, setting: str) -> None:
         """Raise PermissionError if a setting names a file that the mount may not use, without reading it."""
         if not _is_inline(setting):
             self.path(setting)
 
-    @old_keywords(given="setting")
     def text(self, setting: str) -> str:
         """Return a setting that is PEM or JSON, or the text of the file that it names. Raises OSError."""
         if _is_inline(setting):
@@ -65,7 +59,6 @@ class ServerFiles:
         except UnicodeDecodeError:  # PEM can have comments in any encoding
             return raw.decode("latin-1")
 
-    @old_keywords(given="setting")
     def certificates(self, setting: str) -> str:
         """Return the certificates in a setting that is PEM, or in the file or directory that it names. Raises OSError
         and ValueError."""
@@ -110,7 +103,3 @@ def unusable_file_error(settings: str, error: Exception) -> InvalidRequest:
 def _is_inline(setting: str) -> bool:
     """Return whether a setting has inline PEM or JSON rather than a path."""
     return "-----BEGIN" in setting or setting.lstrip().startswith("{")
-
-
-# Plugins of earlier releases import these names.
-unusable = unusable_file_error

@@ -10,7 +10,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
-from ..framework.problems import MAX_PROBLEMS_PER_KIND, Problem, Problems
+from ..framework.problems import Problem, Problems
 from ..framework.records import record_class
 
 Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
@@ -23,7 +23,6 @@ Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
 - ``lost_writes``: acknowledged writes may have been lost. The subject is empty.
 """
 KINDS: Final[tuple[Kind, ...]] = ("entry", "file", "writes", "backup", "lost_writes")
-MAX_FINDINGS_PER_KIND = MAX_PROBLEMS_PER_KIND
 _PROBLEM_KINDS: Final = {kind: f"storage_{kind}" for kind in KINDS}
 _FINDING_KINDS: Final = {name: kind for kind, name in _PROBLEM_KINDS.items()}
 

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-from ..framework.deprecated import old_keywords
-
 
 def key_range(prefix: str, after: str) -> tuple[str, str | None]:
     """Return the range ``low <= key < high`` of the keys whose name in a listing of ``prefix`` sorts after ``after``.
@@ -36,7 +34,6 @@ def child_name(prefix: str, key: str) -> str:
     return key[start:] if slash < 0 else key[start : slash + 1]
 
 
-@old_keywords(lists="list_current")
 async def merge_changes(
     names: list[str],
     changed: Mapping[str, bool],
@@ -65,10 +62,3 @@ async def merge_changes(
             visible.discard(name)  # the folder may contain other keys
     merged = sorted(visible)
     return merged[:limit] if limit else merged
-
-
-# Plugins of earlier releases import these names.
-amended = merge_changes
-bounds = key_range
-child = child_name
-past = prefix_end

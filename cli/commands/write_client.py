@@ -20,7 +20,7 @@ _MODULES = """
     common/**/* cli/* cli/commands/* agent/program/**/* agent/template/*
     agent/errors agent/held_secret agent/inheritance agent/lifetimes agent/process_tree agent/supervisor agent/tokens
     agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts
-    framework/backoff framework/clock framework/errors framework/event_types framework/moved
+    framework/backoff framework/clock framework/errors framework/event_types
     framework/records framework/trials framework/wire framework/clients/proxies framework/tls/trust
     framework/formats/cidr framework/formats/durations framework/formats/globs framework/formats/go_dates
     framework/formats/gotemplate/*

@@ -307,9 +307,9 @@ class ConnectionRoutes(LeftoverRoutes):
                 _authorize_settings(req, server, is_new=connection.plugin_name != old.plugin_name)
                 if server.config_error:
                     raise InvalidRequest(server.config_error)
-                # Its old name counts even in a plugin that uses new names, because it guards security options.
+                # An attribute that ``__init__`` assigns is not visible to the check when the plugin is loaded.
                 if isinstance(problem := getattr(server, "problem", ""), str) and problem:
-                    raise InvalidRequest(problem)
+                    raise InvalidRequest(f"{problem} (the plugin must rename its attribute problem to config_error)")
                 if (template := connection.details.get("username_template")) and not server.generates_usernames:
                     render(str(template), {"DisplayName": "token", "RoleName": "role"}, self.clock.time())
                 if connection.self_managed:

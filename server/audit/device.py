@@ -5,11 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Protocol
 
-from ...framework.deprecated import old_keywords, old_members
 from .options import Options
 
 
-@old_members(open="start_networking")
 class Device(Protocol):
     """A destination for audit entries. Its methods, but not its factory, run on the device's own thread and may block.
 
@@ -36,7 +34,6 @@ DeviceFactory = Callable[[Options], Device]
 """Creates a device without side effects. Raises InvalidRequest for invalid options."""
 
 
-@old_keywords(why="reason")
 class UnusableDevice(Device):
     """A placeholder for a device that cannot be created, for example because a file named in its options is missing."""
 
@@ -47,7 +44,3 @@ class UnusableDevice(Device):
         raise OSError(self._reason)
 
     write = start_networking
-
-
-# Plugins of earlier releases import these names.
-Unusable = UnusableDevice

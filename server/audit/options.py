@@ -5,7 +5,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 
-from ...framework.deprecated import old_keywords, old_members
 from ...framework.errors import InvalidRequest
 from ...framework.wire import parse_bool, parse_duration
 
@@ -15,8 +14,6 @@ COMMON_OPTIONS = ("log_raw", "hmac_accessor", "elide_list_responses", "prefix", 
 """Options that every device has. The device itself reads the others."""
 
 
-@old_members(natural="unsigned_int")
-@old_keywords(given="values")
 class Options:
     """Reads the options of an audit device. Every getter raises InvalidRequest for an invalid value."""
 
@@ -75,7 +72,3 @@ class Options:
         self.ignored = sorted(self._values.keys() - self._read - set(COMMON_OPTIONS))
         if self.ignored:
             _log.warning("an audit device has unknown options, which are ignored: %s", ", ".join(self.ignored)[:200])
-
-
-# Plugins of earlier releases import these names.
-COMMON = COMMON_OPTIONS

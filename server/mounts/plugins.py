@@ -7,7 +7,6 @@ from importlib.metadata import Distribution, EntryPoint, PackageNotFoundError, d
 from typing import Any
 
 from ... import VAULT_VERSION
-from ...framework.deprecated import audit_factory
 from ...framework.errors import InvalidRequest
 
 BUILTIN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
@@ -45,7 +44,7 @@ def load(kind: str, name: str) -> Any:
     if point is None:
         raise InvalidRequest(f"plugin not found in the catalog: {name}")
     try:
-        return audit_factory(point.load()) if kind == "audit" and not is_builtin(point) else point.load()
+        return point.load()
     except ImportError as error:
         raise InvalidRequest(f"{kind} plugin {name!r} cannot be loaded: {error}") from error
 

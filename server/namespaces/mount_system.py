@@ -265,9 +265,6 @@ class MountSystem:
         if (mount := self._tenant.router.get(self.point)) is not None:
             self._tenant.current.lockout.on_user_created(_root_view(storage), mount, name)
 
-    async def user_deleted(self, storage: View, name: str) -> None:
-        """Do nothing: factors belong to the entity, and removing them would remove its MFA requirement."""
-
     async def revoke_other_sessions(self, req: Request, name: str) -> list[str]:
         """Revoke the sessions of the user with the alias ``name``, except the caller's, after a password change."""
         from ..identity.credentials import Event  # loaded on first use

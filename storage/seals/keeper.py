@@ -97,7 +97,3 @@ def _parse_wrapped(wrapped: bytes) -> tuple[str, bytes]:
     if wrapped[:1] != _VERSION or len(wrapped) <= end:
         raise WrongSealKey("the stored value was not wrapped by this seal, or is truncated")
     return wrapped[3:end].decode(errors="replace"), wrapped[end:]
-
-
-# Plugins of earlier releases import these names.
-KeeperSeal = KmsSeal

@@ -1,4 +1,4 @@
-"""Plugins of each kind work as they were written for each release. The samples are in ``plugins/``."""
+"""Python plugins of each kind work with only the public modules. The sample is in ``plugins/``."""
 
 from __future__ import annotations
 
@@ -7,12 +7,11 @@ from pathlib import Path
 
 import orjson
 import pytest
-from caveau.engines.database.servers import Credential, DatabaseServer, Refused, open_server
+from caveau.engines.database.servers import Credential, Refused, open_server
 from caveau.engines.database.servers.blocking import BlockingServer
 from caveau.engines.database.servers.root_user import RootSettings
-from caveau.framework import Field
 from caveau.framework.errors import InvalidRequest
-from caveau.framework.server_files import NO_FILES, ServerFiles
+from caveau.framework.server_files import NO_FILES
 from caveau.server.config import ServerConfig
 from caveau.server.config.model import SealConfig, StorageConfig
 from caveau.server.core import Core
@@ -109,11 +108,11 @@ async def test_a_plugin_of_each_kind_works(shop, server):
     assert await open_server(shop.__name__, {}, NO_FILES).can_log_in(user["username"], user["password"])
 
 
-async def test_insecure_settings_are_rejected_under_the_old_name_in_a_plugin_of_any_release(shop, server, monkeypatch):
+async def test_a_restriction_that_an_instance_assigns_to_problem_is_not_skipped(shop, server, monkeypatch):
     plugin = type(open_server(shop.__name__, {}, NO_FILES))
     monkeypatch.setattr(plugin, "__init__", lambda self, *_: setattr(self, "problem", "plaintext is insecure"))
     await server.call("update", "sys/mounts/database", {"type": "database"})
-    with pytest.raises(InvalidRequest, match="plaintext is insecure"):
+    with pytest.raises(InvalidRequest, match=r"plaintext is insecure .* problem to config_error"):
         await server.call("update", "database/config/shelf", {"plugin_name": shop.__name__})
 
 
@@ -125,18 +124,18 @@ async def test_a_blocking_database_plugin_decides_what_its_errors_mean():
     async def log_in(self, username, password):
         raise OSError("login")
 
-    async def fill(self, statements, username, credential, expiration):
-        await self.as_root(work=lambda *root: self.log_in(*root))
+    async def run_statements(self, statements, username, credential, expiration):
+        await self.run_as_root(lambda *root: self.log_in(*root))
 
     plugin = third_party(
         BlockingServer,
-        __init__=lambda self: self.prepare(given=RootSettings(), user="root", password="secret"),
-        failures=(OSError,),
+        __init__=lambda self: self.prepare(settings=RootSettings(), user="root", password="secret"),
+        driver_errors=(OSError,),
         log_in=log_in,
-        fill=fill,
-        login_refused=lambda self, error: True,
-        refused=lambda self, error: True,
-        explain=lambda self, error, secret="": f"failed {error}",
+        run_statements=run_statements,
+        is_login_rejected=lambda self, error: True,
+        is_statement_rejected=lambda self, error: True,
+        format_error=lambda self, error, secret="": f"failed {error}",
         **dict.fromkeys(("drop", "exists", "verify")),
     )()
     assert not await plugin.can_log_in("ann", "wrong")
@@ -144,34 +143,10 @@ async def test_a_blocking_database_plugin_decides_what_its_errors_mean():
         await plugin.create(["create"], "ann", Credential("secret"), 0)
 
 
-def test_a_plugin_that_implements_neither_name_stays_abstract():
-    assert "can_log_in" in third_party(DatabaseServer).__abstractmethods__
-
-
-def test_a_newer_plugin_may_use_old_names_for_its_own_purposes():
-    members = dict.fromkeys(DatabaseServer.__abstractmethods__ - {"__init__"})
-    plugin = third_party(DatabaseServer, __init__=lambda self: None, longest_name=3, **members)()
-    plugin.stored = {"own": "state"}
-    assert (plugin.details_to_store, plugin.max_username_bytes) == (None, 0)
-
-
-def test_old_names_do_not_bypass_the_restriction_of_files():
-    files = ServerFiles(folder="/srv/files")
-    assert not files.all
-    assert files.path(given="/srv/files/ca.pem") == "/srv/files/ca.pem"
-    with pytest.raises(PermissionError):
-        files.path(given="/srv/other/ca.pem")
-
-
-def test_a_field_accepts_the_old_name_of_its_response_type():
-    field = Field("Policies.", answered="string")
-    assert (field.response_type, field.answered) == ("string", "string")
-
-
-async def test_an_engine_makes_subrequests_under_the_old_names(server):
+async def test_an_engine_makes_subrequests(server):
     async def read_other(req, p):
         delattr(engine, handler)
-        return await req.further().ask("read", "other")
+        return await req.subrequests().send("read", "other")
 
     await server.call("update", "sys/mounts/notes", {"type": "kv"})
     await server.call("update", "notes/other", {"a": "b"})

@@ -1,81 +1,73 @@
-"""Plugins and test suites that were written for a previous release can still import and call everything."""
+"""The public Python API changes only on purpose. ``public_api.txt`` lists its names and signatures.
+
+To record a change, run this file with Python, and describe the change in the changelog.
+"""
 
 from __future__ import annotations
 
 import ast
 import importlib
 import inspect
-import json
-import pkgutil
 import re
-import subprocess
 import tomllib
 from pathlib import Path
 
 import pytest
 from caveau import framework
 from caveau.framework import Engine, NoParams, Request
-from caveau.tests.support.released import OLDEST, RELEASES, python
-from caveau.tests.support.released import parameter as release_parameter
-
-from . import describe_api
-from .accepted import PYTHON_API, unexplained
-from .describe_api import MODULES, SDK, SOURCES
-
-pytestmark = pytest.mark.heavy
 
 ROOT = Path(__file__).parents[2]
 DECORATORS = ("delete", "head", "list_", "patch", "read", "scan", "update")
 
 
-def incompatibilities(released, current):
-    """Describe each change from the ``released`` API to the ``current`` one that could break a caller."""
-    for name, old in released.items():
-        if name not in current:
-            yield f"{name} is gone"
-            continue
-        new = current[name]
-        kinds = {parameter: kind for parameter, kind, _ in new}
-        old_required = {parameter for parameter, _, required in old if required}
-        for position, (parameter, kind, _) in enumerate(old):
-            if kind.startswith("VAR_"):
-                if kind not in kinds.values():
-                    yield f"{name} no longer takes *{parameter}"
-            elif kind == "KEYWORD_ONLY":
-                if parameter not in kinds and "VAR_KEYWORD" not in kinds.values():
-                    yield f"{name} no longer takes {parameter}"
-            elif parameter not in kinds:
-                yield f"{name} no longer takes {parameter}"
-            elif [entry[:2] for entry in new[position : position + 1]] != [[parameter, kind]]:
-                yield f"{name} no longer takes {parameter} at position {position}"
-        for parameter, _, required in new:
-            supplied_by_pytest = parameter == "request" and name.startswith("caveau.testing.plugin.")
-            if required and parameter not in old_required and not supplied_by_pytest:
-                yield f"{name} now requires {parameter}"
+SDK = {
+    "caveau.engines": "caveau.framework", "caveau.auth": "caveau.auth.sdk",
+    "caveau.databases": "caveau.engines.database.sdk", "caveau.storage": "caveau.storage.sdk",
+    "caveau.seals": "caveau.storage.seals.sdk", "caveau.audit": "caveau.server.audit.sdk",
+}  # fmt: skip
+"""The public module of each entry point group."""
+STORED_API = Path(__file__).with_name("public_api.txt")
 
 
-def look_up(released):
-    """Return the current parameters of the released names that still exist, including deprecated ones."""
-    current = {}
-    for name, old in released.items():
-        try:
-            value = pkgutil.resolve_name(name)
-        except AttributeError:
-            continue
-        renames = getattr(value.__init__ if inspect.isclass(value) else value, "old_keywords", {})
-        old_names = {renames[parameter]: parameter for parameter, *_ in old if parameter in renames}
-        current[name] = [[old_names.get(new, new), *rest] for new, *rest in describe_api.parameters(value)]
-    return current
+def is_ours(value):
+    return (getattr(value, "__module__", None) or "").startswith("caveau.")
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("release", [*map(release_parameter, RELEASES)])
-def test_documented_names_and_arguments_still_exist(releases, release):
-    modules = {*MODULES, *SDK.values(), *(() if release == OLDEST else SOURCES)}  # 0.1.0 redesigned those classes
-    command = [*python(releases[release]), "-P", describe_api.__file__, *sorted(modules)]
-    released = json.loads(subprocess.check_output(command, cwd=releases[release]))
-    assert len(released) > 300
-    assert unexplained(release, incompatibilities(released, look_up(released)), PYTHON_API) == []
+def signature(function):
+    """Omits annotations and default values, whose text depends on the Python version and on the file layout."""
+    parameters = [
+        each.replace(annotation=each.empty, default=each.empty if each.default is each.empty else ...)
+        for each in inspect.signature(function).parameters.values()
+    ]
+    text = str(inspect.Signature(parameters)).replace("Ellipsis", "...")
+    return f"{text} async" if inspect.iscoroutinefunction(function) else text
+
+
+def describe(name, value):
+    """Yield a line for a public name, and one for each member that a class has from Caveau."""
+    yield name + (signature(value) if inspect.isfunction(value) else "")
+    if inspect.isclass(value):
+        bases = filter(is_ours, value.__mro__)
+        for member in sorted({each for base in bases for each in (*vars(base), *inspect.get_annotations(base))}):
+            target = getattr(value, member, None)
+            is_function = (inspect.isfunction(target) or inspect.ismethod(target)) and is_ours(target)
+            if not member.startswith("_") or (member == "__init__" and is_function):
+                yield f"{name}.{member}{signature(target) if is_function else ''}"
+
+
+def public_api():
+    lines, described = [], set()
+    for path in (*SDK.values(), "caveau.testing"):
+        module = importlib.import_module(path)
+        for name in sorted(module.__all__):
+            value = getattr(module, name)
+            lines += [f"{path}.{name}"] if id(value) in described else describe(f"{path}.{name}", value)
+            described.add(id(value))
+    return lines
+
+
+def test_the_public_api_matches_the_stored_list():
+    assert public_api() == STORED_API.read_text().splitlines()
 
 
 def test_every_entry_point_group_has_a_documented_public_module():
@@ -105,7 +97,7 @@ def test_the_examples_in_the_documentation_import_only_the_public_api():
     assert {name for _, names in imports for name in names.split(", ")} <= {*framework.__all__}
 
 
-def test_routes_take_the_keywords_of_the_first_release():
+def test_routes_take_their_keywords():
     flags = {
         "auth": True, "sudo": False, "writes": None, "external": False, "sealed": False, "exists": "", "hidden": False,
         "login": "", "node": "", "setting": "", "streams": False, "in_namespaces": False, "any_token": False,
@@ -129,3 +121,7 @@ def test_a_route_without_a_template_is_an_error(name):
     for arguments in ((), (handler,)):  # @read() and @read
         with pytest.raises(TypeError, match="template"):
             getattr(framework, name)(*arguments)
+
+
+if __name__ == "__main__":
+    STORED_API.write_text("\n".join(public_api()) + "\n")

@@ -14,8 +14,8 @@ from importlib.metadata import entry_points
 from typing import Any, ClassVar
 
 from ....framework import Params
-from ....framework.deprecated import old_members
 from ....framework.errors import InvalidRequest
+from ....framework.overrides import reject_skipped_overrides
 from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
 from ... import accounts
@@ -58,14 +58,6 @@ class Credential:
 NO_CREDENTIAL = Credential()
 
 
-@old_members(
-    accepts="can_log_in",
-    create_for="create_with_generated_name",
-    longest_name="max_username_bytes",
-    names_users="generates_usernames",
-    problem="config_error",
-    stored="details_to_store",
-)
 class DatabaseServer(ABC):
     """Base class of database plugins. An instance manages the users of one database server.
 
@@ -108,6 +100,10 @@ class DatabaseServer(ABC):
     """The version of the external plugin, or empty for a built-in one."""
     details_to_store: Mapping[str, Any] | None = None
     """Settings to store instead of those in the request, if any. They are set by ``check`` and ``verify``."""
+
+    def __init_subclass__(cls) -> None:
+        super().__init_subclass__()
+        reject_skipped_overrides(cls, longest_name="max_username_bytes", problem="config_error")
 
     @abstractmethod
     def __init__(self, details: Mapping[str, Any], files: ServerFiles = NO_FILES) -> None:
@@ -210,7 +206,10 @@ def is_installed(name: str) -> bool:
 def _load_plugin_class(name: str) -> type[DatabaseServer]:
     """Load the plugin class ``name`` from its entry point. Raises InvalidRequest if there is none."""
     for entry_point in entry_points(group="caveau.databases", name=name):
-        plugin_class: type[DatabaseServer] = entry_point.load()
+        try:
+            plugin_class: type[DatabaseServer] = entry_point.load()
+        except ImportError as error:
+            raise InvalidRequest(f"database plugin {name!r} cannot be loaded: {error}") from error
         return plugin_class
     raise InvalidRequest(f"plugin not found in the catalog: {name[:64]}")
 
@@ -221,8 +220,3 @@ def open_server(plugin: str, details: Mapping[str, Any], files: ServerFiles) -> 
     The settings can refer to ``files``, which this reads, so do not call it on the event loop.
     """
     return _load_plugin_class(plugin)(details, files)
-
-
-# Plugins of earlier releases import these names.
-Undone = PluginRolledBack
-Unanswered = DatabaseFailed

@@ -9,7 +9,6 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import ClassVar, TypeVar
 
-from ....framework.deprecated import old_keywords, old_members
 from ....framework.errors import InvalidRequest
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused, UrlServer
 from .root_user import RootSettings, RootUser, change_password
@@ -20,15 +19,6 @@ _Result = TypeVar("_Result")
 _DEFAULT_CONNECTIONS, _MAX_CONNECTIONS = 4, 100  # The default applies if max_open_connections is not set.
 
 
-@old_members(
-    as_root="run_as_root",
-    explain="format_error",
-    failures="driver_errors",
-    fill="run_statements",
-    login_refused="is_login_rejected",
-    refused="is_statement_rejected",
-    set_password="rotation_statements",
-)
 class BlockingServer(UrlServer):
     """Base class of plugins with a blocking driver. The ``__init__`` of a subclass must call ``prepare``."""
 
@@ -37,7 +27,6 @@ class BlockingServer(UrlServer):
     rotation_statements: tuple[str, ...]
     """The default statements that change a password."""
 
-    @old_keywords(given="settings")
     def prepare(self, settings: RootSettings, user: str, password: str, *, reserved: int = 0) -> None:
         """Set up the root user and the thread pool. Raises InvalidRequest if the username is empty.
 
@@ -81,7 +70,6 @@ class BlockingServer(UrlServer):
     def format_error(self, error: Exception, secret: str = "") -> str:
         """Return the message for a driver error, with ``secret`` redacted."""
 
-    @old_keywords(work="operation")
     async def run_as_root(self, operation: Callable[[str, str], Awaitable[_Result]], secret: str = "") -> _Result:
         """Call ``operation`` with the root user's name and password, and return its result.
 

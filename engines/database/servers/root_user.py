@@ -8,7 +8,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Annotated, TypeVar
 
 from ....framework import Field, Params
-from ....framework.deprecated import old_keywords, old_members
 from ....framework.wire import LINE
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 
@@ -32,7 +31,6 @@ class RootSettings(Params):
     ] = False
 
 
-@old_members(changing="track_rotation")
 class RootUser:
     """The root user's name and password. The password can be rotated while other requests are logging in with it."""
 
@@ -40,7 +38,6 @@ class RootUser:
         self.name, self.password = name, password
         self._rotation: asyncio.Future[None] | None = None
 
-    @old_keywords(work="operation", refused="is_login_rejected")
     async def run(
         self, operation: Callable[[str, str], Awaitable[_Result]], is_login_rejected: Callable[[Exception], bool]
     ) -> _Result:

@@ -11,7 +11,6 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from ....framework.deprecated import old_keywords, old_members
 from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text, strip_file_text
 from ....framework.formats.jsontext import loads
@@ -21,8 +20,6 @@ from . import NO_CREDENTIAL, Credential
 _COMMON = r"""/\*.*?\*/ | '(?:[^']|'')*' | "(?:[^"]|"")*" | \{\{\s*\w+\s*\}\}"""
 
 
-@old_members(name="name_quote")
-@old_keywords(name="name_quote")
 @record_class(frozen=True, slots=True)
 class Dialect:
     """The quoting rules of a database.
@@ -186,12 +183,3 @@ def redact_secret(text: str, secret: str) -> str:
                 text = text.replace(form[:length], "...")
                 break
     return text
-
-
-# Plugins of earlier releases import these names.
-decoded = decode_statements
-fill = fill_placeholders
-hidden = redact_secret
-placeholders = placeholder_values
-quoted = sql_quote
-split = split_statements

@@ -21,7 +21,7 @@ from ....framework.storage import Snapshots
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
-from ....storage.health import MAX_FINDINGS_PER_KIND
+from ....storage.health import MAX_PROBLEMS_PER_KIND
 from ....storage.inmem import InmemStore
 from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually
 from ....storage.repair.location import location_of
@@ -150,7 +150,7 @@ class ServerSnapshots:
         rows = await self._open_rows()
         try:
             contents, damaged_pages, commits = await run_to_end(partial(_verify_rows, rows, barrier))
-            for key in contents.damaged[:MAX_FINDINGS_PER_KIND]:
+            for key in contents.damaged[:MAX_PROBLEMS_PER_KIND]:
                 with suppress(DamagedFile):
                     await barrier.check_entry(key)
             if damaged_pages:

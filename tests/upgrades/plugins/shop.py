@@ -1,4 +1,4 @@
-"""One plugin of each kind, written for 0.3.0 with only the public modules. Do not update it after that release."""
+"""One plugin of each kind, which imports only the public modules."""
 
 import asyncio
 from typing import Annotated
