@@ -19,6 +19,7 @@ import caveau.tests.support.quick_passwords  # noqa: F401 - importing it is enou
 import pytest
 from blockbuster import BlockBuster
 from caveau.tests.support import forked_commands
+from caveau.tests.support.dev_server import api, cli, webhook_settings  # noqa: F401 - fixtures
 from caveau.tests.support.forked import start_helpers_with
 from caveau.tests.support.postgresql import Cluster, cluster
 from caveau.tests.support.rabbitmq import RabbitMq, rabbitmq_node

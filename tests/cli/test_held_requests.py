@@ -12,8 +12,8 @@ import pytest
 from caveau.cli.command import Command, Lazy
 from caveau.cli.tree import ROOT
 from caveau.tests.cli.conftest import CommandResult
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, caveau_server
-from caveau.tests.upgrades.changes.comparison import Api
 
 pytestmark = pytest.mark.heavy
 

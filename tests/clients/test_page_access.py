@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.waiting import until
-from caveau.tests.upgrades.changes.comparison import Api
 
 from .conftest import log_in, log_out
 from .test_page_guides import fail_requests

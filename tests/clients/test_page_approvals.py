@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
-from caveau.tests.upgrades.changes.comparison import Api
 
 from .conftest import log_in
 

@@ -9,9 +9,9 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server_sealed, free_port
 from caveau.tests.support.waiting import until
-from caveau.tests.upgrades.changes.comparison import Api
 
 from .services import FIRST_PASSWORD, Delay, Service
 

@@ -7,8 +7,8 @@ from collections import Counter
 from dataclasses import dataclass, replace
 
 import requests
+from caveau.tests.support.api import Api
 from caveau.tests.support.waiting import until
-from caveau.tests.upgrades.changes.comparison import Api
 
 from .services import BROKEN_ROLE, Service
 

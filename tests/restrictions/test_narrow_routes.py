@@ -8,8 +8,8 @@ import re
 from fnmatch import fnmatchcase
 
 import pytest
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server, vault_server
-from caveau.tests.upgrades.changes.comparison import Api
 
 pytestmark = [pytest.mark.heavy, pytest.mark.peer, pytest.mark.slow]
 

@@ -6,8 +6,8 @@ import json
 
 import pytest
 from caveau.tests.server.audit.anomalies.entries import START, line
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
-from caveau.tests.upgrades.changes.comparison import Api
 
 
 def test_the_readers_of_a_secret_are_listed(caveau, tmp_path):

@@ -5,8 +5,8 @@ from typing import NamedTuple
 
 import pytest
 from caveau.tests.clients.browser import browser
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
-from caveau.tests.upgrades.changes.comparison import Api
 
 from .pages import fill
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.tests.upgrades.changes.comparison import Api
+from caveau.tests.support.api import Api
 
 # A route that ends in a slash has a path. Each tuple has objects of one kind, and NAME stands for an ID.
 ADDRESSES = {

@@ -152,7 +152,7 @@ class User:
         return uses
 
     async def raft_join_token(self):
-        """The route needs Raft storage. tests/upgrades/changes/test_membership.py uses it, and joins with the token."""
+        """The route needs Raft storage. tests/server/cluster/test_admission.py uses it, and joins with the token."""
         entity_id = (await self.accepts(self.session)()).data["entity_id"]
         token = await self.server.tenant.store.run(lambda txn: create_join_token(txn, 2**32, [entity_id]))
 

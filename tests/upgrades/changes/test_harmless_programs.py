@@ -8,20 +8,17 @@ from pathlib import Path
 import pytest
 import requests
 from caveau.tests.helm.rendered import CHART
-from caveau.tests.support.peers import free_port
-from caveau.tests.support.released import V0_8
+from caveau.tests.support.peers import CAVEAU, free_port
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import until
 
-from .comparison import compared_with
-
-pytestmark = [pytest.mark.heavy, compared_with(V0_8)]
+pytestmark = [pytest.mark.heavy]
 
 
 @pytest.fixture
-def package(release, request):
+def package():
     """The directory with the source of the release."""
-    return CHART.parents[1] if release.is_current else request.getfixturevalue("releases")[release.name] / "caveau"
+    return CHART.parents[1]
 
 
 def test_a_suite_imports_its_totp_key_for_each_test(api):
@@ -45,11 +42,11 @@ def test_a_role_allows_an_unusual_name_explicitly(api):
         assert api.call("POST", path, {"common_name": ".other"}).ok == path.endswith("all")
 
 
-def test_nobody_reads_the_output_of_a_dev_server(release):
+def test_nobody_reads_the_output_of_a_dev_server():
     address = f"127.0.0.1:{free_port()}"
     flags = ["-dev", "-dev-root-token-id=root", "-dev-no-store-token", f"-dev-listen-address={address}"]
     pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.PIPE}
-    with subprocess.Popen([*release.command, "server", *flags], **pipes) as server, requests.Session() as session:
+    with subprocess.Popen([*CAVEAU, "server", *flags], **pipes) as server, requests.Session() as session:
         session.headers["X-Vault-Token"] = "root"
         url = f"http://{address}/v1/cubbyhole//{'a' * 200}"  # Vault rejects the second slash.
         try:
@@ -75,8 +72,8 @@ assert not violation(rule, {"value": "1"}, Setting) and violation(rule, {"value"
 """
 
 
-def test_the_parameters_of_a_plugin_have_their_own_helper(release, tmp_path):
-    subprocess.run([*release.python, "-c", PLUGIN_WITH_A_HELPER], cwd=tmp_path, check=True)
+def test_the_parameters_of_a_plugin_have_their_own_helper(tmp_path):
+    subprocess.run([sys.executable, "-c", PLUGIN_WITH_A_HELPER], cwd=tmp_path, check=True)
 
 
 DATABASE_WITH_A_HELPER = """
@@ -99,8 +96,8 @@ asyncio.run(StaticRoleRoutes.connect_for_role(engine, "web", role))
 """
 
 
-def test_a_database_plugin_has_its_own_helper(release, tmp_path):
-    subprocess.run([*release.python, "-c", DATABASE_WITH_A_HELPER], cwd=tmp_path, check=True)
+def test_a_database_plugin_has_its_own_helper(tmp_path):
+    subprocess.run([sys.executable, "-c", DATABASE_WITH_A_HELPER], cwd=tmp_path, check=True)
 
 
 STRICT_NODE_SUITE = """
@@ -114,8 +111,8 @@ test("a mocked service", (t) => t.mock.method(globalThis, "fetch", async () => R
 
 
 @pytest.mark.peer
-def test_a_node_suite_mocks_fetch_and_forbids_warnings(release, package, tmp_path):
+def test_a_node_suite_mocks_fetch_and_forbids_warnings(package, tmp_path):
     require("node")
     (tmp_path / "it.test.mjs").write_text(STRICT_NODE_SUITE % (package / "testing/node/index.js"))
     variables = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
-    subprocess.run([*release.python[:-1], "node", "--test"], cwd=tmp_path, env=variables, check=True)
+    subprocess.run(["node", "--test"], cwd=tmp_path, env=variables, check=True)

@@ -8,18 +8,14 @@ from pathlib import Path
 
 import pytest
 import requests
+from caveau.tests.server.maintenance.snapshots.test_file_storage import has_alarm
 from caveau.tests.storage.seals.fake_kms import serve_json
-from caveau.tests.support.peers import clean_environment, free_port
-from caveau.tests.support.released import V0_5
+from caveau.tests.support.installation import FILE_STORAGE, Installation
+from caveau.tests.support.peers import CAVEAU, clean_environment, free_port
+from caveau.tests.support.snapshot_schedules import save_schedule
 from caveau.tests.support.waiting import until
 
-from .comparison import compared_with
-from .installation import Installation
-from .test_snapshot_schedules import save_schedule
-from .test_sqlite_safety_net import STORAGE, has_alarm
-from .test_unusable_values import run as run
-
-pytestmark = [pytest.mark.heavy, pytest.mark.slow, compared_with(V0_5)]
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 
 def send_snapshot(api, method, content=None):
@@ -27,8 +23,8 @@ def send_snapshot(api, method, content=None):
     return requests.request(method, url, data=content, headers=headers, timeout=120)
 
 
-def test_a_reset_file_store_has_no_alarm(release, tmp_path):
-    node, data = Installation(release, tmp_path, STORAGE), tmp_path / "data"
+def test_a_reset_file_store_has_no_alarm(tmp_path):
+    node, data = Installation(tmp_path, FILE_STORAGE), tmp_path / "data"
     with node.running():
         pass
     shutil.copytree(data, tmp_path / "fixture")
@@ -37,42 +33,40 @@ def test_a_reset_file_store_has_no_alarm(release, tmp_path):
     shutil.copytree(tmp_path / "fixture", data, dirs_exist_ok=True)
     with node.running() as api:
         assert not has_alarm(api)
-        with release.fixed():
-            assert "was lost or replaced" in str(api.read("sys/problems"))
+        assert "was lost or replaced" in str(api.read("sys/problems"))
     for name in ("caveau.sqlite3", "caveau.sqlite3.lock"):
         (data / name).unlink()
-    with Installation(release, tmp_path, STORAGE).running() as api:
+    with Installation(tmp_path, FILE_STORAGE).running() as api:
         assert not has_alarm(api)
 
 
-def test_a_raft_node_with_a_schedule_tells_lost_files_from_a_reset(release, tmp_path):
+def test_a_raft_node_with_a_schedule_tells_lost_files_from_a_reset(tmp_path):
     storage = 'storage "raft" { path = "$HOME/data" }'
-    with Installation(release, tmp_path, storage).running() as api:
+    with Installation(tmp_path, storage).running() as api:
         save_schedule(api, tmp_path / "backup")
     subprocess.run(["find", tmp_path / "data", "-maxdepth", "1", "-type", "f", "-delete"], check=True)
-    with Installation(release, tmp_path, storage).running() as api, release.fixed():
+    with Installation(tmp_path, storage).running() as api:
         assert has_alarm(api)
     shutil.rmtree(tmp_path / "data")
-    with Installation(release, tmp_path, storage).running() as api:
+    with Installation(tmp_path, storage).running() as api:
         assert not has_alarm(api)
 
 
-def test_a_shell_pattern_finds_no_directory_while_a_snapshot_is_processed(release, tmp_path):
+def test_a_shell_pattern_finds_no_directory_while_a_snapshot_is_processed(tmp_path):
     def upload():
         yield bytes(1 << 20)
         until(lambda: any(tmp_path.glob("data/*/*/snapshot")))
         # Release 0.5.0 had such a directory, but only after a request for a snapshot.
-        with release.fixed():
-            assert subprocess.run(["sh", "-c", "mkdir copy; cp data/* copy"], cwd=tmp_path).returncode == 0
+        assert subprocess.run(["sh", "-c", "mkdir copy; cp data/* copy"], cwd=tmp_path).returncode == 0
 
-    with Installation(release, tmp_path, STORAGE).running() as api:
+    with Installation(tmp_path, FILE_STORAGE).running() as api:
         assert send_snapshot(api, "POST", upload()).status_code == 400
 
 
 @pytest.mark.parametrize("storage", ["file", "raft"])
-def test_a_snapshot_from_after_a_root_key_rotation_needs_no_force(release, tmp_path, storage):
+def test_a_snapshot_from_after_a_root_key_rotation_needs_no_force(tmp_path, storage):
     (tmp_path / "data").mkdir()
-    with Installation(release, tmp_path, STORAGE.replace("file", storage)).running() as api:
+    with Installation(tmp_path, FILE_STORAGE.replace("file", storage)).running() as api:
         earlier = send_snapshot(api, "GET").content
         for _ in range(2):
             api.write("sys/rotate/root")
@@ -82,13 +76,13 @@ def test_a_snapshot_from_after_a_root_key_rotation_needs_no_force(release, tmp_p
             assert send_snapshot(api, "POST", snapshot).ok
             api.write("sys/rotate/root")
         assert api.read("cubbyhole/app") == {"value": "later"}
-    with Installation(release, tmp_path / "same-seal", STORAGE).running() as api:
+    with Installation(tmp_path / "same-seal", FILE_STORAGE).running() as api:
         assert "could not verify hash file" in send_snapshot(api, "POST", later).text
 
 
 @pytest.mark.skipif(not hasattr(resource, "prlimit"), reason="only Linux can limit another process")
-def test_a_batch_login_works_while_writes_fail(release, tmp_path):
-    with Installation(release, tmp_path, STORAGE).running() as api:
+def test_a_batch_login_works_while_writes_fail(tmp_path):
+    with Installation(tmp_path, FILE_STORAGE).running() as api:
         api.log_in("ann", token_type="batch", token_ttl="1m")
         api.write("auth/userpass/users/ann", {"token_ttl": "3h"})
         resource.prlimit(api.server.pid, resource.RLIMIT_FSIZE, (0, 0))
@@ -107,9 +101,9 @@ template {
 """
 
 
-def test_the_agent_reuses_a_new_certificate_that_is_backdated(api, run, tmp_path):
+def test_the_agent_reuses_a_new_certificate_that_is_backdated(api, cli, tmp_path):
     def render():
-        assert run("agent", "-config=agent.hcl", "-exit-after-auth").returncode == 0
+        assert cli("agent", "-config=agent.hcl", "-exit-after-auth").returncode == 0
         return (tmp_path / "web.pem").read_text()
 
     api.write("sys/mounts/pki", {"type": "pki"})
@@ -121,14 +115,14 @@ def test_the_agent_reuses_a_new_certificate_that_is_backdated(api, run, tmp_path
 
 
 @pytest.mark.skipif(Path("/run/systemd/system").exists(), reason="would change this machine's own services")
-def test_an_unattended_setup_in_a_terminal_prompts_for_one_url(release, tmp_path):
+def test_an_unattended_setup_in_a_terminal_prompts_for_one_url(tmp_path):
     def has_shown(*texts):
         shown.extend(keyboard.read(1 << 16) or b"")
         return any(text in shown for text in texts)
 
     (controller, terminal), shown = os.openpty(), bytearray()
     os.set_blocking(controller, False)
-    command = [*release.command, "setup", "-notify", f"-port={free_port()}"]
+    command = [*CAVEAU, "setup", "-notify", f"-port={free_port()}"]
     options = dict.fromkeys(("stdin", "stdout", "stderr"), terminal) | {"env": clean_environment(tmp_path)}
     with (
         os.fdopen(terminal, "rb"),

@@ -11,7 +11,7 @@ from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.policy.parameters import violation
 from caveau.server.access.policy.parse import parse_policy
 from caveau.tests.server.harness import Server
-from caveau.tests.upgrades.changes.test_parameter_constraints import csr
+from caveau.tests.support.csr import csr
 from cryptography import x509
 
 

@@ -4,12 +4,11 @@ import subprocess
 
 import pytest
 from caveau.tests.server.running import ServerProcess
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import Server, free_port
+from caveau.tests.support.snapshot_schedules import CONFIG, STATUS, save_schedule, take_snapshot
 from caveau.tests.support.tools import require, require_namespaces
 from caveau.tests.support.waiting import until
-from caveau.tests.upgrades.changes.comparison import Api
-from caveau.tests.upgrades.changes.test_last_backup import take_snapshot
-from caveau.tests.upgrades.changes.test_snapshot_schedules import CONFIG, STATUS, save_schedule
 
 pytestmark = pytest.mark.long
 
