@@ -10,6 +10,7 @@ from threading import Event, Thread
 from typing import Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client, ClientError
+from ..common.text import NOT_TEXT_MESSAGE
 from ..framework.backoff import Backoff
 from ..framework.formats.globs import matches
 from ..server.config import ConfigError
@@ -151,7 +152,9 @@ class _Rendering:
                 {name: function for name, function in self._functions.items() if name not in denied},
                 UNSUPPORTED_FUNCTIONS | denied,
             )
-        except (OSError, UnicodeDecodeError) as error:
+        except UnicodeDecodeError:
+            raise ConfigError(f"{config.origin}: {config.source} {NOT_TEXT_MESSAGE}") from None
+        except OSError as error:
             raise ConfigError(f"{config.origin}: {config.source} cannot be read: {error}") from None
         except TemplateError as error:
             raise ConfigError(f"{config.origin}: {config.source}: {error}".replace(": : ", ": ")) from None

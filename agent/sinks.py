@@ -8,8 +8,8 @@ import os
 from base64 import b64decode, b64encode
 from pathlib import Path
 
-from ..cli import durations
 from ..cli.client import Client
+from ..common import durations
 from ..framework.host.files import write_private
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values

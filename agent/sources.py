@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..cli.client import APIError, Client, ClientError
-from ..framework.host.files import decode_file_text
 from ..framework.host.paths import exists
 from ..server.config import ConfigError
 from ..server.telemetry.logs.logs import values
@@ -194,7 +193,8 @@ class Sources:
         """Fetch a source from the server or the disk, and return a new cache entry."""
         match key.kind:
             case "file":
-                return HeldSecret(_read_file(Path(key.path)), self._plan_reread(_FILE_POLL_SECONDS))
+                content = Path(key.path).read_bytes().decode(errors="surrogateescape")  # A key store is binary.
+                return HeldSecret(content, self._plan_reread(_FILE_POLL_SECONDS))
             case "secrets":
                 return HeldSecret(
                     self._list_secrets(key.path), self._plan_reread(self._config.static_secret_render_interval)
@@ -271,15 +271,6 @@ class Sources:
         """Build a cache entry for a secret, with the time at which it must be renewed or read again."""
         interval, threshold = self._config.static_secret_render_interval, self._config.lease_renewal_threshold
         return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold, is_kv=is_kv)
-
-
-def _read_file(path: Path) -> str:
-    """Read a file, which may be binary, such as a key store."""
-    raw = path.read_bytes()
-    try:
-        return decode_file_text(raw)
-    except UnicodeDecodeError:
-        return raw.decode(errors="surrogateescape")
 
 
 def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> str:

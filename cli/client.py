@@ -11,11 +11,11 @@ from itertools import islice
 from typing import IO, Any, TypeGuard
 from urllib.parse import quote, urlencode, urljoin, urlsplit
 
+from ..common.http_connection import Proxy
 from . import transport, values
 from .client_settings import DEFAULT_TIMEOUT_SECONDS, Settings
 from .envelope import Secret
 from .errors import DryRunOutput
-from .files import NOT_TEXT_MESSAGE
 from .proxy import proxy_for
 from .reverse_proxy import HEADER_NAME, LOGIN_HINT, is_login_redirect
 from .transport import Headers, Response, TransportError
@@ -153,7 +153,7 @@ class Client:
                 url += "?" + urlencode(sorted(query.items()), doseq=True)
             content = None if body is None else values.encode_json(body).encode()
         except UnicodeEncodeError:  # from bytes on the command line or standard input
-            raise ClientError(f"the request {NOT_TEXT_MESSAGE}") from None
+            raise ClientError("the request is not UTF-8 text; encode other data first, for example as base64") from None
         if settings.dry_run_format and not preflight:
             from . import dry_run
 
@@ -168,7 +168,7 @@ class Client:
             request_headers["X-Caveau-Composed"] = "true"
         return url, request_headers, content
 
-    def _proxy_for(self, address: transport.Address) -> transport.Proxy | None:
+    def _proxy_for(self, address: transport.Address) -> Proxy | None:
         return proxy_for(address) if self.settings.uses_proxy else None
 
     def _default_headers(self) -> dict[str, str | Sequence[str]]:

@@ -5,7 +5,8 @@ from __future__ import annotations
 from types import MappingProxyType
 from typing import TYPE_CHECKING, NamedTuple
 
-from . import durations, environment, token_store, transport
+from ..common import durations
+from . import environment, token_store, transport
 from .errors import SetupError
 from .flags import Flags
 from .reverse_proxy import proxy_headers
@@ -97,7 +98,7 @@ def _env_seconds(name: str, default: float) -> float:
     """
     text = environment.lookup(name)
     try:
-        return durations.parse(text) / durations.SECOND if text else default
+        return durations.parse_nanoseconds(text) / durations.SECOND if text else default
     except ValueError as e:
         raise SetupError(f'failed to read environment: could not parse "{environment.variable_name(name)}"') from e
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from . import durations, values
+from ..common import durations
+from . import values
 
 Secret = dict[str, Any]
 Row = tuple[str, str]

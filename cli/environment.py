@@ -16,12 +16,3 @@ def lookup(name: str) -> str:
     """Return the value of ``BAO_<name>`` or ``VAULT_<name>``, or "" if both are unset or empty."""
     full_name = variable_name(name)
     return os.environ[full_name] if full_name else ""
-
-
-def parse_bool(text: str) -> bool:
-    """Parse a boolean like Go's ``strconv.ParseBool``. Raises ValueError."""
-    if text in ("1", "t", "T", "true", "TRUE", "True"):
-        return True
-    if text in ("0", "f", "F", "false", "FALSE", "False"):
-        return False
-    raise ValueError(f'strconv.ParseBool: parsing "{text}": invalid syntax')

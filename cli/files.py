@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import sys
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from contextlib import AbstractContextManager, nullcontext
 from typing import IO
 
+from ..common.text import NOT_TEXT_MESSAGE, decode_file_text, unix_newlines
 from .errors import CommandError
-
-_UTF16_BOMS = (BOM_UTF16_LE, BOM_UTF16_BE)
-NOT_TEXT_MESSAGE = "is not UTF-8 text; encode other data first, for example as base64"
 
 
 class Unreadable(CommandError):
@@ -26,12 +23,14 @@ def open_input(path: str) -> AbstractContextManager[IO[bytes]]:
 
 
 def read_text(path: str) -> str:
-    """Read a text file in UTF-8, or in UTF-16 with a byte order mark, as written on Windows.
+    """Like ``read_decoded``, and normalize the line endings."""
+    return unix_newlines(read_decoded(path))
 
-    The byte order mark is removed and line endings are normalized. Raises Unreadable on failure.
-    """
+
+def read_decoded(path: str) -> str:
+    """Read a file that will be parsed, with ``decode_file_text``. Raises Unreadable on failure."""
     try:
-        return decode_text(read_bytes(path))
+        return decode_file_text(read_bytes(path))
     except UnicodeDecodeError:
         raise _not_text_error(path) from None
 
@@ -53,15 +52,11 @@ def read_keys(path: str) -> str:
 
 
 def read_verbatim(path: str) -> str:
-    """Read a text file without changing its line endings or a UTF-8 byte order mark.
-
-    UTF-16 is decoded as in ``read_text``. Raises Unreadable on failure.
-    """
-    raw = read_bytes(path)
+    """Read a value in UTF-8, without changing its line endings or a byte order mark. Raises Unreadable on failure."""
     try:
-        return raw.decode("utf-16" if raw.startswith(_UTF16_BOMS) else "utf-8")
+        return read_bytes(path).decode()
     except UnicodeDecodeError:
-        raise _not_text_error(path) from None
+        raise _not_text_error(path, ", or encode binary data first, for example as base64") from None
 
 
 def read_bytes(path: str) -> bytes:
@@ -78,16 +73,7 @@ def read_argument(value: str) -> str:
     return (read_text("-") if value == "-" else value).strip()
 
 
-def decode_text(raw: bytes) -> str:
-    """Decode the contents of a file as ``read_text`` does. Raises UnicodeDecodeError if they are not text.
-
-    ``framework.files`` has a similar function, but importing that package would make short commands 50% slower.
-    """
-    contents = raw.decode("utf-16" if raw.startswith(_UTF16_BOMS) else "utf-8-sig")
-    return contents.replace("\r\n", "\n").replace("\r", "\n")
-
-
-def _not_text_error(path: str) -> Unreadable:
+def _not_text_error(path: str, advice: str = "") -> Unreadable:
     """Return the error to raise when the file at ``path``, or standard input for ``-``, is not valid text."""
     name = "standard input" if path == "-" else path
-    return Unreadable(f"{name} {NOT_TEXT_MESSAGE}")
+    return Unreadable(f"{name} {NOT_TEXT_MESSAGE}{advice}")

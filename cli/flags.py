@@ -8,7 +8,9 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-from . import durations, environment
+from ..common import durations
+from ..common.booleans import parse_bool
+from . import environment
 
 Value = str | int | bool | list[str] | dict[str, str] | None
 
@@ -62,11 +64,11 @@ class Flag(NamedTuple):
         """
         match self.type:
             case "bool" | "*bool":
-                return environment.parse_bool(text)
+                return parse_bool(text)
             case "int" | "uint":
                 return _parse_integer(text, signed=self.type == "int")
             case "duration":
-                return durations.parse("-1s" if text == "system" else text)  # resets a TTL to the server's default
+                return _parse_duration("-1s" if text == "system" else text)  # resets a TTL to the server's default
             case "strings":
                 return [*(previous if isinstance(previous, list) else []), text.strip()]
             case "key=value":
@@ -175,6 +177,14 @@ def misplaced_flags(arguments: list[str]) -> list[str]:
         for argument in arguments
         if argument.startswith("-") and argument != "-" and argument.lstrip("-").partition("=")[0] not in global_names
     ]
+
+
+def _parse_duration(text: str) -> int:
+    """Return nanoseconds. Raises ValueError with the message of Vault's CLI."""
+    try:
+        return durations.parse_nanoseconds(text)
+    except ValueError:
+        raise ValueError(f'time: invalid duration "{text[:100]}"') from None
 
 
 def _parse_integer(text: str, *, signed: bool) -> int:

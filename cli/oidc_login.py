@@ -14,6 +14,7 @@ import webbrowser
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
 
+from ..common.booleans import BOOLEANS
 from .client import Client, ClientError
 from .envelope import Secret
 
@@ -92,7 +93,7 @@ def _start_flow(
         flow = direct_flow if "state" in direct_flow else flow
     if not flow.get("auth_url"):
         raise ClientError(f"Unable to authorize role {role!r} with redirect_uri {uri!r}. Check server logs")
-    _show_auth_url(flow, skip_browser=str(config.get("skip_browser", "false")).lower() in ("true", "1"))
+    _show_auth_url(flow, skip_browser=BOOLEANS.get(str(config.get("skip_browser")).lower(), False))
     return flow
 
 

@@ -6,6 +6,7 @@ import sys
 from typing import Any
 
 from .. import __version__
+from ..common.text import printable
 from . import terminal
 from .client import ClientError
 from .invocation import Invocation
@@ -60,14 +61,9 @@ def _print_list(run: Invocation, path: str, node: str) -> bool:
                 f"  Since:  {problem['since']}",
                 f"  To do:  {problem['advice']}",
             )
-            terminal.warn("\n" + "\n".join(map(_printable, lines)))
+            terminal.warn("\n" + "\n".join(map(printable, lines)))
     return bool(listing)
 
 
 def _headline(node: str, count: int) -> str:
     return f"{node} has {count} {'problem' if count == 1 else 'problems'}"
-
-
-def _printable(text: str) -> str:
-    """A cause can quote another service's response, which must not control the terminal."""
-    return "".join(character if character.isprintable() else " " for character in text)

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 from urllib.parse import urlsplit
 
+from ..common.http_connection import Proxy
 from . import environment
-from .transport import Address, Proxy, TransportError, basic_credentials
+from .transport import Address, TransportError, basic_credentials
 
 
 def proxy_for(address: Address) -> Proxy | None:
@@ -35,4 +36,4 @@ def _parse_proxy(url: str) -> Proxy:
         raise TransportError("the proxy in the environment is not supported: use the form http://HOST:PORT")
     credentials = basic_credentials(parts)
     headers = {"Proxy-Authorization": credentials} if credentials else {}
-    return Proxy(Address("http", host, port, "", f"http://{host}:{port}"), headers)
+    return Proxy(host, port, headers)

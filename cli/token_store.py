@@ -9,8 +9,8 @@ from __future__ import annotations
 import os
 import re
 
+from ..common.text import NOT_TEXT_MESSAGE, decode_file_text, unix_newlines
 from . import environment
-from .files import decode_text
 
 _HELPER_SETTING = re.compile(r'^\s*token_helper\s*=\s*"([^"]+)"', re.MULTILINE)
 
@@ -30,13 +30,13 @@ def stored_token() -> str:
         return _run_helper(helper, "get").strip()
     try:
         with open(token_path(), "rb") as file:
-            return decode_text(file.read()).strip()
+            return decode_file_text(file.read()).strip()
     except FileNotFoundError:
         return ""
     except OSError as e:
         raise TokenStoreError(f"cannot read the token file {token_path()}: {e.strerror}") from e
     except UnicodeDecodeError as e:
-        raise TokenStoreError(f"cannot read the token file {token_path()}: it is not text") from e
+        raise TokenStoreError(f"the token file {token_path()} {NOT_TEXT_MESSAGE}") from e
 
 
 def store(token: str) -> None:
@@ -65,7 +65,7 @@ def _helper_path() -> str:
     config = environment.lookup("CONFIG_PATH") or os.path.join(os.path.expanduser("~"), ".vault")
     try:
         with open(config, "rb") as file:
-            match = _HELPER_SETTING.search(decode_text(file.read()))
+            match = _HELPER_SETTING.search(unix_newlines(decode_file_text(file.read())))
     except (OSError, UnicodeDecodeError):
         return ""
     if not match:

@@ -15,6 +15,8 @@ from contextlib import contextmanager, suppress
 from typing import IO, NamedTuple, TypeAlias, cast
 from urllib.parse import SplitResult, unquote, unquote_to_bytes, urlsplit
 
+from ..common.http_connection import Connection, Proxy
+
 MAX_BODY_BYTES = 1 << 28
 """The maximum size of a response body."""
 
@@ -50,13 +52,6 @@ class Address(NamedTuple):
     @property
     def is_loopback(self) -> bool:
         return self.host in ("localhost", "::1") or self.host.startswith("127.")
-
-
-class Proxy(NamedTuple):
-    """An HTTP proxy, with the headers that it needs."""
-
-    address: Address
-    headers: dict[str, str]
 
 
 class TLS(NamedTuple):
@@ -156,45 +151,17 @@ def basic_credentials(url: SplitResult) -> str:
     return f"Basic {b64encode(user_and_password).decode()}"
 
 
-class _UnixConnection(http.client.HTTPConnection):
-    def __init__(self, path: str, timeout: float | None) -> None:
-        super().__init__("localhost", timeout=timeout)
-        self._path = path
-
-    def connect(self) -> None:
-        """Connect to the Unix socket instead of a TCP address."""
-        if sys.platform != "win32":  # see parse_address
-            self.sock = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
-            self.sock.settimeout(self.timeout)
-            self.sock.connect(self._path)
-
-
-class _TLSConnection(http.client.HTTPSConnection):
-    """An HTTPS connection that can verify the certificate for another name than that of the host."""
-
-    def __init__(self, address: Address, tls: TLS, timeout: float | None, proxy: Proxy | None) -> None:
-        self._tls_context = tls.create_context()
-        self._server_name = tls.server_name or address.host
-        peer = proxy.address if proxy else address
-        super().__init__(peer.host, peer.port, timeout=timeout, context=self._tls_context)
-        if proxy:
-            self.set_tunnel(address.host, address.port, proxy.headers)
-
+class _TLSConnection(Connection):
     def connect(self) -> None:
         """Connect, and retry once if verification failed only because OpenSSL rejects a short wildcard name."""
         try:
-            self._connect()
+            super().connect()
         except ssl.SSLCertVerificationError:
             from ..framework.tls.trust import accept_short_wildcards
 
-            if not accept_short_wildcards(self._tls_context, self._server_name):
+            if not (self.tls and accept_short_wildcards(self.tls, self.server_name)):
                 raise
-            self._connect()
-
-    def _connect(self) -> None:
-        """Open the TCP connection and perform the TLS handshake for the configured server name."""
-        http.client.HTTPConnection.connect(self)
-        self.sock = self._tls_context.wrap_socket(self.sock, server_hostname=self._server_name)
+            super().connect()
 
 
 def exchange(
@@ -280,8 +247,6 @@ def _open_response(
         connection.close()  # the server has closed it
         connection = None
     connection = connection or _new_connection(address, tls, timeout or None, proxy)
-    if proxy and address.scheme == "http":
-        target, headers = address.text + target, {**headers, **proxy.headers}
     try:
         with _translate_errors(address, timeout, proxy):
             # The server stops reading when it rejects a request, but its response can still be read.
@@ -303,11 +268,11 @@ def _new_connection(
     unless the address is a Unix socket.
     """
     if address.scheme == "unix":
-        return _UnixConnection(address.host, timeout)
+        return Connection("http", "localhost", None, timeout, socket_path=address.host)
     if address.scheme == "https":
-        return _TLSConnection(address, tls, timeout, proxy)
-    peer = proxy.address if proxy else address
-    return http.client.HTTPConnection(peer.host, peer.port, timeout=timeout)
+        context, name = tls.create_context(), tls.server_name
+        return _TLSConnection("https", address.host, address.port, timeout, tls=context, server_name=name, proxy=proxy)
+    return Connection("http", address.host, address.port, timeout, proxy=proxy)
 
 
 @contextmanager
@@ -325,7 +290,8 @@ def _translate_errors(address: Address, timeout: float, proxy: Proxy | None = No
     except TimeoutError as e:
         raise ResponseTimeout(f"no response within {timeout:g} seconds") from e
     except OSError as e:
-        raise TransportError(_describe_dial_error(e, proxy.address if proxy else address)) from e
+        peer = Address("http", proxy.host, proxy.port, "", "") if proxy else address
+        raise TransportError(_describe_dial_error(e, peer)) from e
 
 
 def _load_ca_directory(context: ssl.SSLContext, directory: str) -> None:

@@ -2,15 +2,11 @@
 
 from __future__ import annotations
 
-import re
+from contextlib import suppress
 
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import load_der_private_key
-
-_ED25519_VERSION_2 = re.compile(
-    rb"\x30(?:[\0-\x7f]|\x81.)\x02\x01\x01\x30\x05\x06\x03\x2b\x65\x70\x04\x22\x04\x20(.{32})", re.DOTALL
-)
 
 
 def load_private_key(der: bytes) -> PrivateKeyTypes:
@@ -20,6 +16,19 @@ def load_private_key(der: bytes) -> PrivateKeyTypes:
     Some libraries, such as ring and Bouncy Castle, write Ed25519 keys in version 2 of PKCS #8 (RFC 5958), with the
     public key behind the private key. OpenSSL does not read this.
     """
-    if match := _ED25519_VERSION_2.match(der):
-        return Ed25519PrivateKey.from_private_bytes(match[1])
-    return load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    try:
+        return load_der_private_key(der, None, unsafe_skip_rsa_key_validation=True)
+    except ValueError:
+        if (seed := _ed25519_version_2_seed(der)) is None:
+            raise
+        return Ed25519PrivateKey.from_private_bytes(seed)
+
+
+def _ed25519_version_2_seed(der: bytes) -> bytes | None:
+    from asn1crypto.keys import PrivateKeyInfo  # slow to import
+
+    with suppress(ValueError, TypeError, KeyError):  # KeyError is for an unknown algorithm.
+        info = PrivateKeyInfo.load(der)
+        if info["version"].native == 1 and info.algorithm == "ed25519":  # Versions are counted from 0.
+            return bytes(info["private_key"].parsed.native)
+    return None

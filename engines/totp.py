@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import orjson
 
+from ..common.durations import format_duration
 from ..framework import Engine, Field, Params, ReadView, Request, Response, delete, list_, read, update
 from ..framework.errors import InvalidRequest, existing
 from ..framework.leniency import vault_would_reject
@@ -30,7 +31,7 @@ from ..framework.totp import (
     parse_url,
     show_key,
 )
-from ..framework.wire import INT, SECONDS, format_duration
+from ..framework.wire import INT, SECONDS
 
 
 def _key_problem(raw: Any) -> str:

@@ -11,8 +11,8 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 from typing import Final
 
+from ..common.text import NOT_TEXT_MESSAGE, decode_file_text
 from .errors import InvalidRequest
-from .host.files import decode_file_text
 from .tls.trust import certificates_in, read_certificates
 
 _log = logging.getLogger(__name__)
@@ -56,8 +56,8 @@ class ServerFiles:
             raw = file.read(_MAX_FILE_BYTES)
         try:
             return decode_file_text(raw)
-        except UnicodeDecodeError:  # PEM can have comments in any encoding
-            return raw.decode("latin-1")
+        except UnicodeDecodeError:
+            raise OSError(f"{setting} {NOT_TEXT_MESSAGE}") from None
 
     def certificates(self, setting: str) -> str:
         """Return the certificates in a setting that is PEM, or in the file or directory that it names. Raises OSError

@@ -11,8 +11,9 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from ..common.booleans import BOOLEANS
+from ..common.durations import SECOND, check_range, parse_nanoseconds
 from .clock import parse_rfc3339
-from .formats.durations import SECOND, check_range, parse_nanoseconds
 from .formats.jsontext import dumps, loads
 from .records import record_class
 
@@ -58,14 +59,6 @@ def whole_seconds(seconds: float) -> int:
 def _as_written_in_yaml(raw: Any) -> Any:
     """Convert text such as ``3600.00`` or ``100e3``, which ``apply`` sends because it could be a password."""
     return float(raw) if isinstance(raw, str) and _AMBIGUOUS_NUMBER.fullmatch(raw) else raw
-
-
-def format_duration(seconds: int) -> str:
-    """Format seconds as Go prints a duration: ``"1h0m0s"``, ``"1m30s"``, ``"0s"``, ``"-5s"``."""
-    minutes, rest = divmod(abs(seconds), 60)
-    hours, minutes = divmod(minutes, 60)
-    text = f"{hours}h{minutes}m{rest}s" if hours else f"{minutes}m{rest}s" if minutes else f"{rest}s"
-    return f"-{text}" if seconds < 0 else text
 
 
 def _parse_seconds(raw: Any) -> int:
@@ -168,17 +161,14 @@ def is_port(text: str) -> bool:
     return text.isascii() and text.isdigit() and len(text) < 6 and 0 < int(text) < 65536
 
 
-_BOOLS = {t: v for v, ts in ((True, "1 t T TRUE true True"), (False, "0 f F FALSE false False")) for t in ts.split()}
-
-
 def parse_bool(raw: Any) -> bool:
     """Parse a Go-style boolean, such as true, "true", "T" or 1. Raises ValueError for anything else."""
     if isinstance(raw, bool):
         return raw
     if isinstance(raw, int | float):
         return raw != 0
-    if isinstance(raw, str) and (raw in _BOOLS or not raw):
-        return _BOOLS.get(raw, False)
+    if isinstance(raw, str) and (raw in BOOLEANS or not raw):
+        return BOOLEANS.get(raw, False)
     description = repr(raw[:64]) if isinstance(raw, str) else type_name(raw)
     raise ValueError(f"cannot parse {description} as bool")
 

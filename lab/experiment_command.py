@@ -10,10 +10,11 @@ from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
 
-from ..cli import durations, terminal
+from ..cli import terminal
 from ..cli.errors import CommandError
 from ..cli.invocation import Invocation
-from ..framework.host.files import decode_file_text
+from ..common import durations
+from ..common.text import NOT_TEXT_MESSAGE, decode_file_text
 from .experiments.experiment import Experiment
 from .experiments.language import ExperimentErrors, parse_experiment
 from .experiments.outcomes import Outcome, summarize_runs
@@ -55,7 +56,9 @@ def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple
     path = Path(run.args[0])
     try:
         text = decode_file_text(path.read_bytes())
-    except (OSError, UnicodeDecodeError) as error:
+    except UnicodeDecodeError:
+        raise CommandError(f"{path} {NOT_TEXT_MESSAGE}", 1) from None
+    except OSError as error:
         raise CommandError(f"{path} cannot be read: {error}", 1) from None
     parsed = parse_with_flags(run, text, str(path))
     count, page, table = run_count(run), run.flags.get_string("page"), run.flags.get_string("csv")

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from ...cli.client import Client
-from ...cli.files import decode_text
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, SECONDS, TEXT
@@ -30,11 +30,11 @@ def read_credential_file(path: str) -> str:
     Raises NoCredentials if the file is not text, and OSError if it cannot be read.
     """
     try:
-        return decode_text(Path(path).read_bytes()).strip()
+        return decode_file_text(Path(path).read_bytes()).strip()
     except FileNotFoundError:
         return ""
     except UnicodeDecodeError:
-        raise NoCredentials(f"{path} is not text") from None
+        raise NoCredentials(f"{path} {NOT_TEXT_MESSAGE}") from None
 
 
 @record_class(slots=True)

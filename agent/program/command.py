@@ -6,10 +6,10 @@ import contextlib
 import os
 
 from ...cli.command import Arity, Command
-from ...cli.durations import SECOND
 from ...cli.errors import CommandError
 from ...cli.flags import Flag, Flags
 from ...cli.invocation import Invocation
+from ...common.durations import SECOND
 from ..errors import format_error
 from ..lifetimes import SuspendAwareClock
 from ..supervisor import exit_code, parse_signal

@@ -13,11 +13,11 @@ from typing import NoReturn
 
 from ...cli import terminal
 from ...cli.command import Arity, Command
-from ...cli.durations import SECOND
 from ...cli.errors import CommandError
 from ...cli.flags import Flag
 from ...cli.invocation import Invocation
 from ...cli.machine_credentials import default_machine, joined_machines
+from ...common.durations import SECOND
 from ..inheritance import check_environment
 from .offline_copies import OfflineCopies
 from .options import LOG_LEVEL, NO_OFFLINE_COPY, SELECTION_FLAGS, program_words, reject_connection_flags, start_logging

@@ -10,8 +10,8 @@ from math import inf
 from queue import Empty, SimpleQueue
 from threading import Thread
 
-from ...cli.durations import SECOND, format_go
 from ...cli.errors import CommandError
+from ...common.durations import SECOND, format_go
 from ..errors import format_error
 from .offline_copies import OfflineCopies
 from .watcher import Failure, Secrets

@@ -10,10 +10,10 @@ import sys
 from collections.abc import Iterator, Sequence
 
 from ...cli.command import IS_CLIENT_FILE
-from ...cli.durations import format_go
 from ...cli.errors import CommandError
 from ...cli.flags import Flag, Flags
 from ...cli.machine_credentials import DIRECTORY_VARIABLE, MachineCredential
+from ...common.durations import format_go
 
 _INHERITED_VARIABLES = ("PATH", "DOCKER_HOST", "DOCKER_CONTEXT")
 _UNIT = """\

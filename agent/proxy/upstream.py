@@ -13,7 +13,8 @@ from multidict import CIMultiDict
 from ...cli.client_settings import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
-from ...cli.transport import TLS, Address, Headers, Proxy, TransportError, parse_address
+from ...cli.transport import TLS, Address, Headers, TransportError, parse_address
+from ...common.http_connection import Proxy
 from ...framework.backoff import Backoff
 from ...framework.tls.trust import accept_short_wildcards
 from ...server.http.response import OUTCOME, UNKNOWN
@@ -250,7 +251,7 @@ class Upstream:
                 accept_short_wildcards(self._context, self._tls.server_name or url.host or "")
             proxy_options: dict[str, Any] = {}
             if proxy := self._proxy(str(url.origin())):
-                proxy_options["proxy"] = URL.build(scheme="http", host=proxy.address.host, port=proxy.address.port)
+                proxy_options["proxy"] = URL.build(scheme="http", host=proxy.host, port=proxy.port)
                 if url.scheme == "https":
                     proxy_options["proxy_headers"] = proxy.headers
                 else:  # plain HTTP is sent to the proxy, without a tunnel

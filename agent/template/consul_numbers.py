@@ -7,19 +7,18 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from ...common.booleans import BOOLEANS
 from ...framework.formats.gotemplate import TemplateError
 from .values import FunctionTable
 
 _MAX_LOOP_ITERATIONS = 1_000_000
-_TRUE_STRINGS = ("1", "t", "T", "true", "TRUE", "True")
-_FALSE_STRINGS = ("", "0", "f", "F", "false", "FALSE", "False")
 
 
 def parse_bool(text: str) -> bool:
     """Parse one of the accepted spellings of true or false. Raises TemplateError for any other text."""
-    if text not in _TRUE_STRINGS + _FALSE_STRINGS:
+    if text and text not in BOOLEANS:
         raise TemplateError("the value is not a boolean")
-    return text in _TRUE_STRINGS
+    return BOOLEANS.get(text, False)
 
 
 def parse_int(text: str) -> int:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ...cli import durations
+from ...common import durations
 from ...framework.formats.go_dates import format_go_time
 from ...framework.formats.gotemplate import TemplateError
 from .values import FunctionTable, Time
@@ -38,7 +38,7 @@ def format_date_in_zone(layout: str, value: Any, zone: str) -> str:
 def add_duration(duration: str, value: Any) -> Time:
     """Add a duration such as ``24h`` or ``-30m`` to a time."""
     try:
-        seconds = durations.parse(duration.removeprefix("-")) / durations.SECOND
+        seconds = durations.parse_nanoseconds(duration.removeprefix("-")) / durations.SECOND
     except ValueError:
         raise TemplateError("the first argument is not a duration such as 24h or -30m") from None
     return Time(_epoch_seconds_or_now(value) + (-seconds if duration.startswith("-") else seconds))
@@ -47,7 +47,7 @@ def add_duration(duration: str, value: Any) -> Time:
 def seconds_to_duration(seconds: Any) -> str:
     """Format a number of seconds as a Go duration. An invalid value gives ``0s``."""
     try:
-        return durations.format_go(int(seconds) * durations.SECOND)
+        return durations.format_duration(int(seconds))
     except (TypeError, ValueError):
         return "0s"
 

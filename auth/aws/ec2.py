@@ -11,13 +11,13 @@ from dataclasses import replace
 
 import orjson
 
+from ...common.durations import format_duration
 from ...framework import Auth, Request
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.toolkit.limits import min_limit
-from ...framework.wire import format_duration
 from ..metadata import select_metadata
 from .certificates import Certificates
 from .documents import Document, verify_detached, verify_pkcs7

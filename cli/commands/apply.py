@@ -8,6 +8,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from ...common.text import printable
 from .. import pairs, terminal
 from ..command import ONE, Command
 from ..errors import CommandError, SetupError
@@ -125,7 +126,7 @@ def load_configuration(run: Invocation) -> DeclaredConfig:
 def _format_change(change: Change) -> str:
     """Return one line of a plan: the action's symbol, the resource name and, for an update, the changed fields."""
     fields = f": {', '.join(change.fields)}" if change.action == "update" else ""
-    name = change.name if change.name.isprintable() else ascii(change.name)
+    name = printable(change.name)
     return f"{_ACTION_SYMBOLS[change.action]} {name}{fields}"
 
 

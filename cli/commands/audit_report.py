@@ -6,7 +6,9 @@ from collections.abc import Iterable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, Any
 
-from .. import durations, environment, terminal
+from ...common import durations
+from ...common.text import printable
+from .. import environment, terminal
 from ..command import Arity, Command
 from ..errors import CommandError
 from ..flags import Flag
@@ -65,10 +67,10 @@ def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     ]
     if readers.is_truncated:
         terminal.warn(f"Only the {MAX_READERS:,} most recent readers are listed, and their counts may be too low.")
-    notes = [_printable(note) for note in blind_spots.notes()]
+    notes = [printable(note) for note in blind_spots.notes()]
     if meant != secret:
         variable = environment.variable_name("NAMESPACE")
-        notes.append(_printable(f"This report ignores {variable}. For the secret in that namespace, use -path={meant}"))
+        notes.append(printable(f"This report ignores {variable}. For the secret in that namespace, use -path={meant}"))
     if not run.is_table:
         omissions = {"skipped_lines": log.damaged, "truncated": readers.is_truncated, "notes": notes}
         return run.print_data({"path": secret, "entries": log.entries, "readers": records, **omissions})
@@ -135,12 +137,7 @@ def _print_anomalies(run: Invocation, log: AuditLog) -> int:
 
 
 def _print_table(run: Invocation, rows: Iterable[Sequence[str]], header: Sequence[str]) -> int:
-    return run.print_table([[_printable(cell) for cell in row] for row in rows], header)
-
-
-def _printable(text: str) -> str:
-    """Clients choose the names and paths in a log, which must not control the terminal."""
-    return text if text.isprintable() else repr(text)[1:-1]
+    return run.print_table([[printable(cell) for cell in row] for row in rows], header)
 
 
 def _require_entries(log: AuditLog) -> None:

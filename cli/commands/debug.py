@@ -18,7 +18,8 @@ from pathlib import Path
 from typing import Any
 
 from ... import __version__
-from .. import durations, outputs, terminal
+from ...common import durations
+from .. import outputs, terminal
 from ..client import ClientError
 from ..command import Command
 from ..errors import CommandError

@@ -6,7 +6,8 @@ import signal
 import sys
 from types import FrameType
 
-from .. import durations, terminal
+from ...common import durations
+from .. import terminal
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag

@@ -6,17 +6,13 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
+from ...common.text import printable
 from .. import terminal
 from ..client import Client, ClientError
 from ..errors import CommandError
 from ..invocation import Invocation
 
 EXIT_INCOMPLETE = 3
-
-
-def printable(name: str) -> str:
-    """Escape a name that a user has chosen, so that no control characters reach the terminal."""
-    return name if name.isprintable() else ascii(name)
 
 
 def print_removal(run: Invocation, report: dict[str, Any], verb: str, pronoun: str) -> int:

@@ -58,7 +58,7 @@ def import_(run: Invocation) -> int:
 
 
 def _parse_file(run: Invocation, file: str) -> dict[str, str]:
-    text = files.read_verbatim(file).removeprefix("\ufeff")
+    text = files.read_decoded(file)
     if (fields := import_formats.parse_kubernetes_secret(text)) is not None:
         return fields
     flags = [

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from .. import durations, terminal
+from ...common import durations
+from .. import terminal
 from ..command import ONE, Command, Group
 from ..errors import CommandError
 from ..flags import Flag

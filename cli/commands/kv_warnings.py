@@ -13,6 +13,7 @@ import sys
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from ...common.text import printable
 from .. import terminal
 from ..client import ClientError
 from ..envelope import Secret
@@ -66,12 +67,7 @@ def warn_about_changes(before: Mapping[str, Any], after: Mapping[str, Any]) -> N
     }
     for rule in _load_rules() if changes else ():
         if names := [name for name, change in changes.items() if change in rule["changes"] and _applies(rule, name)]:
-            terminal.warn("\n" + rule["warning"].replace("{names}", ", ".join(map(_printable, names))))
-
-
-def _printable(name: str) -> str:
-    """Another user may have chosen the name, so it must not control the terminal."""
-    return name if name.isprintable() else ascii(name)
+            terminal.warn("\n" + rule["warning"].replace("{names}", ", ".join(map(printable, names))))
 
 
 def _load_rules() -> list[dict[str, Any]]:

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from .. import durations, terminal
+from ...common import durations
+from .. import terminal
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag

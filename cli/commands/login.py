@@ -6,6 +6,7 @@ import time
 from contextlib import nullcontext
 from typing import Any
 
+from ...common.booleans import parse_bool
 from .. import environment, files, mfa_prompt, pairs, terminal, token_store
 from ..client import Client, ClientError
 from ..command import Arity, Command
@@ -261,7 +262,7 @@ def _login_with_token(run: Invocation, credentials: dict[str, Any]) -> Secret:
         raise LoginError("a token must be passed to auth, please view the help for more information")
     auth: dict[str, Any] = {"client_token": token}
     try:
-        should_look_up = environment.parse_bool(str(credentials.get("lookup", "true")))
+        should_look_up = parse_bool(str(credentials.get("lookup", "true")))
     except ValueError as e:
         raise LoginError(f"failed to parse lookup as a boolean: {e}") from e
     if should_look_up:

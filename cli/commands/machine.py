@@ -6,7 +6,9 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from .. import durations, terminal, transport
+from ...common import durations
+from ...common.text import printable
+from .. import terminal, transport
 from ..client import APIError, ClientError
 from ..command import ONE, Command, Group
 from ..envelope import Secret
@@ -20,7 +22,6 @@ from .identity_output import (
     is_local,
     link_base,
     print_removal,
-    printable,
     report_sections,
 )
 from .machine_join import JOIN, is_unprotected, sync_advice

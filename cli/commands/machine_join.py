@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from ipaddress import ip_address
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.host.files import write_private
 from .. import transport
 from ..client import APIError, ClientError, RawResponseError
@@ -73,7 +74,10 @@ def is_unprotected(address: transport.Address) -> bool:
 def _read_code(run: Invocation) -> str:
     if sys.stdin.isatty():
         return run.prompt("Join code (will be hidden): ", lambda reason: f"Cannot read the join code: {reason}")
-    return sys.stdin.buffer.read(MAX_CODE_LENGTH).decode("utf-8-sig", "replace")
+    try:
+        return decode_file_text(sys.stdin.buffer.read(MAX_CODE_LENGTH))
+    except UnicodeDecodeError:
+        raise CommandError(f"The join code {NOT_TEXT_MESSAGE}.", 1) from None
 
 
 def _choose_server(run: Invocation, code: JoinCode) -> MachineCredential:

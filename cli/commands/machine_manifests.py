@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 
+from ...common.text import printable
 from .. import terminal
 from ..files import read_text
 from ..flags import Flag
 from ..invocation import Invocation
-from .identity_output import extract_data, is_local, link_base, printable
+from .identity_output import extract_data, is_local, link_base
 
 _ADDRESS_VARIABLE = "CAVEAU_SERVICE_ADDR"  # The Helm chart sets it in the server's pod.
 SERVER_ADDRESS = Flag(

@@ -6,7 +6,8 @@ import time
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from .. import durations, global_flags, values
+from ...common import durations
+from .. import global_flags, values
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
+from ...common.text import printable
 from .. import environment, files, terminal
 from ..command import Command
 from ..errors import CommandError
@@ -65,8 +66,7 @@ def copy(run: Invocation) -> int:
 
 def _format_list(heading: str, lines: Collection[str]) -> str:
     """Format a sorted list. Names can contain line breaks and terminal escapes, which must stay text."""
-    printable = (line if line.isprintable() else ascii(line)[1:-1] for line in sorted(set(lines)))
-    return f"\n{heading}:\n" + "\n".join(f"  {line}" for line in printable)
+    return f"\n{heading}:\n" + "\n".join(f"  {printable(line)}" for line in sorted(set(lines)))
 
 
 def _connect(source: Client, target: Client, *, allow_lost_restrictions: bool) -> ServerPair:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text, unix_newlines
 from .. import files
 from ..errors import CommandError
 from ..invocation import Invocation
@@ -35,9 +36,11 @@ def _read_pgp_key(path: str) -> str:
     if not raw.strip():
         raise CommandError(f"error reading PGP key: {path} is empty", 1)
     try:
-        text = files.decode_text(raw)
-    except UnicodeDecodeError:  # a binary key, or armor with a comment in another encoding
-        text = raw.decode("latin-1")
+        text = unix_newlines(decode_file_text(raw))
+    except UnicodeDecodeError:
+        if _ARMOR_HEADER.encode() in raw:
+            raise CommandError(f"error reading PGP key: {path} {NOT_TEXT_MESSAGE}", 1) from None
+        return base64.b64encode(raw).decode("ascii")  # a binary key
     if _ARMOR_HEADER in text:
         return _strip_armor(text[text.index(_ARMOR_HEADER) :], path)
     try:

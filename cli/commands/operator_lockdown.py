@@ -6,13 +6,13 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
+from ...common.text import printable
 from .. import terminal
 from ..client import Client
 from ..command import Command
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .identity_output import printable
 
 PATH = "sys/lockdown"
 EFFECTS = (

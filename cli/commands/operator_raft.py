@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from .. import durations, files, terminal, values
+from ...common import durations
+from .. import files, terminal, values
 from ..command import Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag

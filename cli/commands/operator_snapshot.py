@@ -11,6 +11,7 @@ from collections.abc import Callable, Coroutine, Iterator
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ...common.text import printable
 from .. import files, outputs, terminal, values
 from ..client import APIError, ClientError
 from ..command import IS_CLIENT_FILE, ONE, Arity, Command, Group
@@ -20,7 +21,6 @@ from ..global_flags import IGNORED_HTTP_FLAGS
 from ..invocation import Invocation
 from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys
-from .identity_output import printable
 
 if TYPE_CHECKING:
     from ...server.maintenance.snapshots.reader import SnapshotReader

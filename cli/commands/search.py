@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from .. import durations
+from ...common import durations
 from ..command import Arity, Command
 from ..flags import Flag
 from ..invocation import Invocation

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .. import durations
+from ...common import durations
 from ..client import response_data
 from ..command import Arity, Command, Group
 from ..envelope import Secret

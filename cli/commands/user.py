@@ -7,21 +7,14 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import quote, unquote
 
+from ...common.text import printable
 from .. import mfa_prompt, terminal
 from ..client import APIError, ClientError
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
 from ..invocation import Invocation
-from .identity_output import (
-    EXIT_INCOMPLETE,
-    client_without_wrapping,
-    extract_data,
-    is_local,
-    link_base,
-    print_removal,
-    printable,
-)
+from .identity_output import EXIT_INCOMPLETE, client_without_wrapping, extract_data, is_local, link_base, print_removal
 
 _INVITATION_PAGE = "/ui/#/invitation/"
 

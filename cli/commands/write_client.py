@@ -22,7 +22,7 @@ _MODULES = """
     agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts
     framework/backoff framework/clock framework/errors framework/event_types
     framework/records framework/trials framework/wire framework/clients/proxies framework/tls/trust
-    framework/formats/cidr framework/formats/durations framework/formats/globs framework/formats/go_dates
+    framework/formats/cidr framework/formats/globs framework/formats/go_dates
     framework/formats/gotemplate/*
     framework/formats/hcl framework/formats/jsontext framework/formats/regex framework/formats/yamltext
     framework/host/files framework/host/install_command framework/host/optional_packages framework/host/owners

@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
+from ...common.text import printable
 from ...framework.errors import CaveauError
 from ...framework.host.paths import list_directory
 from ..client import Client
-from ..commands.identity_output import printable
 from .site import Site
 from .snapshot import read_machine_names
 

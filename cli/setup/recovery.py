@@ -7,8 +7,8 @@ import secrets
 from collections.abc import Iterator
 from contextlib import contextmanager
 
+from ...common.text import printable
 from .. import terminal
-from ..commands.identity_output import printable
 from . import configuration
 from .first_login import MfaReset
 from .private_server import PrivateServer

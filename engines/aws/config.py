@@ -9,12 +9,13 @@ from typing import Annotated, Any
 from ...clouds.aws.config import AwsConfig, normalize_url
 from ...clouds.aws.rotation import AwsRoot
 from ...clouds.aws_hosts import PARTITIONS, partition_of, regional_host
+from ...common.durations import format_duration
 from ...framework import Field, NoParams, Params, Request, Response, read, update
 from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
-from ...framework.wire import PASTED, SECONDS, format_duration
+from ...framework.wire import PASTED, SECONDS
 from ..name_templates import render
 
 DEFAULT_USERNAME_TEMPLATE = (

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Self
 
+from ...common.durations import format_duration
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
 from ...framework.clients.kubernetes_api import parse_selector
 from ...framework.concurrency.offload import run_in_thread
@@ -16,7 +17,7 @@ from ...framework.messages import NOTHING
 from ...framework.params import PageParams
 from ...framework.records import record_class
 from ...framework.settings import Settings
-from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS, format_duration
+from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS
 from .. import stored_roles
 from ..name_templates import render
 from . import rbac_rules

@@ -11,13 +11,14 @@ from typing import Annotated, Any, NamedTuple
 
 import orjson
 
+from ...common.durations import format_duration
 from ...framework.clock import parse_rfc3339
 from ...framework.params import Field
 from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import LATER, check_known
 from ...framework.toolkit.limits import min_limit
-from ...framework.wire import INT, SECONDS, SIGNED_SECONDS, Wire, format_duration
+from ...framework.wire import INT, SECONDS, SIGNED_SECONDS, Wire
 from . import authors
 from .authors import Author
 

@@ -1,8 +1,7 @@
 """Writes PEM (RFC 7468), and parses what users paste: one or several certificates, requests, CRLs and keys in a text.
 
-Byte order marks, Windows line endings, UTF-16 that was read as bytes, text between the blocks, missing line breaks,
-chains in PKCS #7 and OpenSSL's trusted certificates are accepted. Errors name the reason, but never contain any part of
-a key.
+Byte order marks, Windows line endings, text between the blocks, missing line breaks, chains in PKCS #7 and OpenSSL's
+trusted certificates are accepted. Errors name the reason, but never contain any part of a key.
 """
 
 from __future__ import annotations
@@ -138,7 +137,6 @@ def revocation_list(text: str) -> tuple[x509.CertificateRevocationList, bytes]:
 
 def _iter_blocks(text: str, description: str, *, shortest: int = _MIN_PEM_LENGTH) -> Iterator[tuple[str, bytes]]:
     """Yield the label and DER of each PEM block. Raises InvalidRequest, also if there is no block."""
-    text = text.replace("\0", "")
     if len(text) < shortest:
         raise InvalidRequest(
             f"{description} was too short; perhaps a path was passed to the API rather than the contents of a PEM file"

@@ -10,6 +10,7 @@ from functools import cache
 from itertools import chain
 from urllib.parse import SplitResult, unquote, urlsplit
 
+from ...common.http_connection import DEFAULT_PORTS, Proxy
 from ..formats.cidr import address_in
 
 
@@ -74,6 +75,14 @@ def proxy_variable(name: str) -> str:
     """Return the value of a variable such as ``NO_PROXY``, spelled in lower case, or else in upper or mixed case."""
     spellings = chain((name.lower(), name), (key for key in os.environ if key.upper() == name))
     return next((os.environ[key] for key in spellings if key in os.environ), "")
+
+
+def parse_proxy(url: str) -> Proxy | None:
+    """Convert a result of ``supported_proxy`` for a ``Connection``."""
+    parts = urlsplit(url)
+    if not parts.hostname:
+        return None
+    return Proxy(parts.hostname, parts.port or DEFAULT_PORTS[parts.scheme], proxy_headers(parts))
 
 
 def proxy_headers(proxy: SplitResult) -> dict[str, str]:

@@ -9,35 +9,31 @@ from __future__ import annotations
 import asyncio
 import socket
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from concurrent.futures import Future
-from contextlib import suppress
-from functools import cached_property, partial
+from contextlib import closing, suppress
+from functools import cached_property
 from http.client import (
     BadStatusLine,
-    HTTPConnection,
     HTTPException,
-    HTTPResponse,
     IncompleteRead,
     RemoteDisconnected,
     UnknownProtocol,
 )
 from ssl import SSLContext
-from typing import Any
-from urllib.error import URLError
-from urllib.parse import urlsplit
-from urllib.request import AbstractHTTPHandler, BaseHandler, OpenerDirector, Request, UnknownHandler
+from urllib.parse import SplitResult, urlsplit
 
 from multidict import CIMultiDict
 
+from ...common.http_connection import DEFAULT_PORTS, Connection
 from ..tls.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
 from .http_client import USER_AGENT, BaseHttpClient, Response, TransportError, describe_error
-from .proxies import proxy_headers, supported_proxy
+from .proxies import parse_proxy, supported_proxy
 
 
 class StdlibHttpClient(BaseHttpClient):
-    """A client on ``urllib``. Each request has its own connection and thread, so event loops can share a client.
+    """A client on ``http.client``. Each request has its own connection and thread, so event loops can share a client.
 
     The arguments are those of ``HttpClient``, but ``CAVEAU_PROXY_ALL`` overrides ``proxies``. ``short_wildcards``:
     accept certificates for names such as ``*.vault-internal``, as Go does. This modifies the TLS context.
@@ -73,8 +69,8 @@ class StdlibHttpClient(BaseHttpClient):
 
         def run() -> None:
             try:
-                request = Request(url, body, _encode_headers(headers), method=method)  # noqa: S310 # only HTTP handlers
-                result.set_result(self._send_blocking(request, timeout, max_body_bytes, canceller))
+                encoded = _encode_headers(headers)
+                result.set_result(self._send_blocking(method, url, encoded, body, timeout, max_body_bytes, canceller))
             except Exception as error:
                 result.set_exception(error)
 
@@ -89,34 +85,43 @@ class StdlibHttpClient(BaseHttpClient):
         finally:
             canceller.cancel()
 
-    def _send_blocking(self, request: Request, timeout: float, max_body_bytes: int, canceller: _Canceller) -> Response:
-        """Send a request with an opener that has no handlers for redirects and error statuses."""
-        # urllib's ``ProxyHandler`` would apply its own rules for ``NO_PROXY``.
-        proxy = urlsplit("" if self._socket_path else supported_proxy(request.full_url, by_default=self._proxies))
-        if proxy.netloc:
-            if not request.has_header("Host"):  # urllib would send the address of the proxy through the tunnel
-                request.add_header("Host", request.host)
-            request.set_proxy(proxy.netloc.rpartition("@")[2], proxy.scheme)
-            for name, value in proxy_headers(proxy).items():
-                request.add_header(name, value)
-        opener = OpenerDirector()
-        opener.addheaders = [("User-Agent", USER_AGENT)]
-        handlers: list[BaseHandler] = [
-            _Handler(self._tls_for, self._server_name, canceller, self._socket_path),
-            UnknownHandler(),
-        ]
-        for handler in handlers:
-            opener.add_handler(handler)
-        try:
-            with opener.open(request, timeout=timeout) as response:
-                body = response.read(max_body_bytes)
-                if response.length and len(body) < max_body_bytes:  # read() with a size does not check this itself
+    def _send_blocking(
+        self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float,
+        max_body_bytes: int, canceller: _Canceller,
+    ) -> Response:  # fmt: skip
+        parts = urlsplit(url)
+        target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
+        defaults = {"User-Agent": USER_AGENT, "Connection": "close"}
+        if body is not None:
+            defaults["Content-Type"] = "application/x-www-form-urlencoded"
+        with closing(self._connection(parts, timeout)) as connection:
+            connection.open_socket()
+            canceller.register(connection.sock)
+            connection.start_tls()
+            connection.request(method, target, body, defaults | {name.title(): headers[name] for name in headers})
+            with connection.getresponse() as response:
+                content = response.read(max_body_bytes)
+                if response.length and len(content) < max_body_bytes:  # read() with a size does not check this itself
                     raise IncompleteRead(b"", response.length)
-                return Response(response.status, body, CIMultiDict(response.headers.items()))
-        finally:
-            # Each handler refers to its opener, and that cycle would stay in memory until a garbage collection.
-            for handler in handlers:
-                vars(handler).pop("parent", None)
+                return Response(response.status, content, CIMultiDict(response.headers.items()))
+
+    def _connection(self, url: SplitResult, timeout: float) -> Connection:
+        """Create a connection, without opening it. Raises OSError if the proxy is not supported."""
+        if url.scheme not in DEFAULT_PORTS:
+            raise _InvalidRequest(f"unknown url type: {url.scheme}")
+        if not url.hostname or url.username is not None:
+            raise _InvalidRequest("the URL must have a host, and no credentials")
+        proxy_url = "" if self._socket_path else supported_proxy(url.geturl(), by_default=self._proxies)
+        proxy = parse_proxy(proxy_url)
+        if url.scheme == "https":
+            tls_peer = self._server_name or url.hostname
+        else:
+            tls_peer = proxy.host if proxy and urlsplit(proxy_url).scheme == "https" else ""
+        return Connection(
+            url.scheme, url.hostname, url.port, timeout, tls=self._tls_for(tls_peer) if tls_peer else None,
+            server_name=tls_peer, proxy=proxy, socket_path=self._socket_path if url.scheme == "http" else "",
+            dial=connect_blocking,
+        )  # fmt: skip
 
 
 class _Canceller:
@@ -143,79 +148,6 @@ class _Canceller:
             connected.shutdown(socket.SHUT_RDWR)
 
 
-class _Connection(HTTPConnection):
-    """A connection that can be cancelled, and that verifies the TLS certificate for ``server_name``."""
-
-    def __init__(
-        self,
-        host: str,
-        *,
-        tls: SSLContext | None,
-        server_name: str,
-        canceller: _Canceller,
-        socket_path: str = "",
-        **options: Any,
-    ) -> None:
-        self.default_port = 80 if tls is None else 443
-        super().__init__(host, **options)
-        self._tls, self._server_name, self._canceller = tls, server_name, canceller
-        self._create_connection = lambda address, timeout, _source: (
-            _connect_unix(socket_path, timeout) if socket_path else connect_blocking(address, timeout)
-        )
-
-    def connect(self) -> None:
-        """Connect, register the socket so that the request can be cancelled, and start TLS if there is a context."""
-        super().connect()  # includes the tunnel through a proxy
-        self._canceller.register(self.sock)
-        if self._tls is not None:
-            self.sock = self._tls.wrap_socket(self.sock, server_hostname=self._server_name)
-
-
-def _connect_unix(path: str, timeout: float) -> socket.socket:
-    connection = _UnixSocket(socket.AF_UNIX)
-    try:
-        connection.settimeout(timeout)
-        connection.connect(path)
-    except OSError:
-        connection.close()
-        raise
-    return connection
-
-
-class _UnixSocket(socket.socket):
-    def setsockopt(self, *_: Any) -> None:
-        """Ignore the TCP_NODELAY that ``http.client`` sets, which a Unix socket rejects."""
-
-
-class _Handler(AbstractHTTPHandler):
-    """Makes urllib use ``_Connection`` for one request."""
-
-    http_request = https_request = AbstractHTTPHandler.do_request_
-
-    def __init__(
-        self, tls_for: Callable[[str], SSLContext], server_name: str, canceller: _Canceller, socket_path: str
-    ) -> None:
-        super().__init__()
-        self._socket_path = socket_path
-        self._tls_for, self._server_name, self._canceller = tls_for, server_name, canceller
-
-    def http_open(self, request: Request) -> HTTPResponse:
-        return self.do_open(
-            partial(_Connection, tls=None, server_name="", canceller=self._canceller, socket_path=self._socket_path),
-            request,
-        )
-
-    def https_open(self, request: Request) -> HTTPResponse:
-        """Send a request over a cancellable TLS connection, verified for the configured server name, the URL's host or
-        the HTTPS proxy.
-        """
-        # A plain HTTP request also gets here if its proxy has an https:// URL. The TLS peer is then the proxy.
-        url = urlsplit(request.full_url)
-        name = (self._server_name or url.hostname) if url.scheme == "https" else urlsplit(f"//{request.host}").hostname
-        tls = self._tls_for(name or "")
-        return self.do_open(partial(_Connection, tls=tls, server_name=name or "", canceller=self._canceller), request)
-
-
 def _encode_headers(headers: Mapping[str, str]) -> dict[str, str]:
     """Strip header values, and make ``http.client`` send them as UTF-8. Raises ValueError for control characters.
 
@@ -223,26 +155,22 @@ def _encode_headers(headers: Mapping[str, str]) -> dict[str, str]:
     """
     stripped = {name: value.strip() for name, value in headers.items()}
     if any(character in name + value for name, value in stripped.items() for character in "\r\n\0"):
-        raise _InvalidHeader("a header contains a line break or a zero byte")
+        raise _InvalidRequest("a header contains a line break or a zero byte")
     return {name: value.encode().decode("latin-1") for name, value in stripped.items()}
 
 
-class _InvalidHeader(ValueError):
-    """A request header cannot be sent. The message does not contain its value."""
+class _InvalidRequest(ValueError):
+    """A request cannot be sent. The message contains no credentials."""
 
 
 def _transport_error(error: Exception) -> TransportError:
-    """Convert an exception from urllib to a TransportError with a readable message. If the response is not HTTP, its
+    """Convert an exception to a TransportError with a readable message. If the response is not HTTP, its
     contents are left out.
     """
-    if isinstance(error, URLError):
-        if not isinstance(error.reason, OSError):
-            return TransportError(str(error.reason))
-        error = error.reason
     if isinstance(error, IncompleteRead) and error.expected:
         return TransportError(f"the response was truncated ({error.expected} more bytes expected)", error)
     if isinstance(error, BadStatusLine | UnknownProtocol) and not isinstance(error, RemoteDisconnected):
         return TransportError("the response is not HTTP")  # the exception quotes what another kind of service has sent
-    if isinstance(error, _InvalidHeader):
+    if isinstance(error, _InvalidRequest):
         return TransportError(str(error))
     return TransportError(describe_error(error), error)

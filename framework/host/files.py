@@ -1,4 +1,4 @@
-"""File helpers: durable replacement, decoding of hand-edited files, and syncing to disk."""
+"""File helpers: durable replacement and syncing to disk."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import errno
 import os
 import stat
 import sys
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
 from pathlib import Path
 from threading import get_native_id
@@ -21,14 +20,6 @@ UNREADABLE_ERRNOS = (errno.EIO, errno.EBADMSG)
 """The errors for a block that the disk cannot read. ext4 and XFS return the second one for a wrong checksum."""
 _CANNOT_SYNC_ERRNOS = (errno.EACCES, errno.EPERM, errno.ENOENT, errno.EINVAL, errno.ENOTSUP, errno.EBADF)
 """Not failures of the disk: the path is write-only, its reader has already removed it, or the system cannot sync it."""
-
-
-def decode_file_text(raw: bytes) -> str:
-    """Decode a hand-edited file: UTF-8, or UTF-16 with a byte order mark, as on Windows.
-
-    The byte order mark is removed. Raises UnicodeDecodeError if the content is neither.
-    """
-    return raw.decode("utf-16" if raw.startswith((BOM_UTF16_LE, BOM_UTF16_BE)) else "utf-8-sig")
 
 
 def write_private(

@@ -5,12 +5,13 @@ from __future__ import annotations
 import os
 import re
 import ssl
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from ipaddress import ip_address
 from tempfile import NamedTemporaryFile
 from typing import TYPE_CHECKING, Any
+
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 
 if TYPE_CHECKING:
     from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
@@ -35,8 +36,9 @@ def diagnose_pem_file(path: str, expected: str = "") -> str:
     """
     with open(path, "rb") as file:
         content = file.read()
-    if content.startswith((BOM_UTF16_LE, BOM_UTF16_BE)):
-        return f"{path} is UTF-16 text: save it as UTF-8"
+    with suppress(UnicodeDecodeError):
+        if b"-----BEGIN" not in content and "-----BEGIN" in decode_file_text(content):
+            return f"{path} {NOT_TEXT_MESSAGE}"
     if b"----------BEGIN" in content:  # from "cat" with a file that does not end in a line break
         return f"{path} lacks a line break before one of its -----BEGIN"
     if expected.encode() not in content:

@@ -10,7 +10,7 @@ from math import inf
 from pathlib import Path
 from typing import Any
 
-from ...framework.host.files import decode_file_text
+from ...common.text import decode_file_text
 from ...storage.raft.consensus.timeouts import Timeouts
 from ...version import version
 from ..comparison import METHOD, MIN_RUNS, compare

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from difflib import get_close_matches
 from itertools import takewhile
 
-from ...cli import durations
+from ...common import durations
 from .experiment import TRIGGERING_NODE, Clients, Group, Statement
 from .message_summary import MESSAGE_TYPES
 from .vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, LINK_ACTIONS, SWITCHES
@@ -111,7 +111,7 @@ def _parse_value(keyword: str, text: str, *, all_links: bool) -> float:
 def parse_seconds(text: str, longest: float = 3600.0) -> float:
     """Parse a duration of at most ``longest`` seconds, and return it in seconds. Raises StatementError."""
     try:
-        seconds = durations.parse(text) / durations.SECOND
+        seconds = durations.parse_nanoseconds(text) / durations.SECOND
     except ValueError:
         raise StatementError(f"{text!r} is not a duration. Examples: 20ms, 1.5s, 2m") from None
     if not 0 <= seconds <= longest:

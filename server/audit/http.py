@@ -14,9 +14,10 @@ from typing import Any, Final, Self
 
 import orjson
 
+from ...common.http_connection import Connection
 from ...framework.backoff import Backoff
 from ...framework.clients.http_client import USER_AGENT
-from ...framework.clients.proxies import proxy_headers, supported_proxy
+from ...framework.clients.proxies import parse_proxy, supported_proxy
 from ...framework.errors import InvalidRequest
 from ...framework.records import record_class
 from ...framework.tls.trust import client_context, read_certificates
@@ -39,7 +40,7 @@ class HttpDevice:
     _batch_bytes: int
     _timeout: float
     _context: ssl.SSLContext | None
-    _connection: http.client.HTTPConnection | None = None
+    _connection: Connection | None = None
     _closing: threading.Event = field(default_factory=threading.Event)
 
     @classmethod
@@ -128,29 +129,22 @@ class HttpDevice:
 
     def _post(self, body: bytes) -> tuple[int, str, bytes]:
         """Post ``body`` and return the response's status, its Retry-After header, and its body."""
-        proxy = urllib.parse.urlsplit(supported_proxy(self._uri.geturl(), by_default=False, supports_tls=False))
-        connection, headers = self._connection or self._connect(proxy), dict(self._headers)
+        connection = self._connection or self._connect()
         target = urllib.parse.urlunsplit(("", "", self._uri.path or "/", self._uri.query, ""))
-        if proxy.hostname and self._context is None:  # plain HTTP is sent to the proxy, without a tunnel
-            target, headers = f"http://{self._uri.netloc}{target}", headers | proxy_headers(proxy)
-        connection.request("POST", target, body, headers)
+        connection.request("POST", target, body, self._headers)
         response = connection.getresponse()
         text = response.read(_MAX_RESPONSE_BYTES)
         if not response.isclosed():
             self.close_connection()  # the response is too long
         return response.status, response.getheader("Retry-After", ""), text
 
-    def _connect(self, proxy: urllib.parse.SplitResult) -> http.client.HTTPConnection:
+    def _connect(self) -> Connection:
         """Create, store and return an HTTP connection object. The socket is opened by the first request."""
-        host, port = (
-            (proxy.hostname, proxy.port or 80) if proxy.hostname else (self._uri.hostname or "", self._uri.port)
+        uri = self._uri
+        proxy = parse_proxy(supported_proxy(uri.geturl(), by_default=False, supports_tls=False))
+        self._connection = Connection(
+            uri.scheme, uri.hostname or "", uri.port, self._timeout, tls=self._context, proxy=proxy
         )
-        if self._context is not None:
-            self._connection = http.client.HTTPSConnection(host, port, timeout=self._timeout, context=self._context)
-            if proxy.hostname:
-                self._connection.set_tunnel(self._uri.hostname or "", self._uri.port or 443, proxy_headers(proxy))
-        else:
-            self._connection = http.client.HTTPConnection(host, port, timeout=self._timeout)
         return self._connection
 
     def close_connection(self) -> None:

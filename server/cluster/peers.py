@@ -12,8 +12,8 @@ from pathlib import Path
 
 import orjson
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.errors import InvalidRequest, StoreError
-from ...framework.host.files import decode_file_text
 from ...framework.host.paths import exists
 from ...storage.raft.interface import Server
 from ...storage.raft.repair import force
@@ -51,7 +51,10 @@ def _parse_peers(raw: bytes) -> list[Server]:
     """Parse and validate the contents of ``peers.json``. Raises ValueError, TypeError or InvalidRequest."""
     if len(raw) > _MAX_FILE_BYTES:
         raise ValueError("the file is too large")
-    peers = orjson.loads(decode_file_text(raw))
+    try:
+        peers = orjson.loads(decode_file_text(raw))
+    except UnicodeDecodeError:
+        raise ValueError(f"the file {NOT_TEXT_MESSAGE}") from None
     if not isinstance(peers, list) or not all(isinstance(peer, dict) for peer in peers):
         raise TypeError("expected a list of objects")
     servers = []

@@ -12,9 +12,10 @@ from typing import Annotated, Any, Self
 
 import orjson
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework import Field
 from ...framework.errors import InvalidRequest
-from ...framework.host.files import UNREADABLE_ERRNOS, decode_file_text, write_private
+from ...framework.host.files import UNREADABLE_ERRNOS, write_private
 from ...framework.records import record_class
 from ...framework.tls.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
@@ -102,7 +103,7 @@ class JoinTarget:
                 except OSError as error:
                     raise InvalidRequest(f"retry_join: {name}_file: {path}: {error.strerror}") from None
                 except UnicodeDecodeError:
-                    raise InvalidRequest(f"retry_join: {name}_file: {path} is not text") from None
+                    raise InvalidRequest(f"retry_join: {name}_file: {path} {NOT_TEXT_MESSAGE}") from None
         if bool(options.get("leader_api_addr")) == bool(options.get("auto_join")):
             raise InvalidRequest("exactly one of leader_api_addr and auto_join is required to join a cluster")
         if bool(options.get("leader_client_cert")) != bool(options.get("leader_client_key")):

@@ -10,7 +10,7 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
 
-from ...framework.host.files import decode_file_text
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.host.paths import is_directory, is_file
 from ...framework.wire import parse_bool
 from . import acme
@@ -92,7 +92,7 @@ def _read_file(file: Path, check_permissions: bool) -> str:
     except FileNotFoundError:
         raise ConfigError(f"{file}: no such file; -config takes a file or a directory") from None
     except UnicodeDecodeError:
-        raise ConfigError(f"{file}: the file must be UTF-8, or UTF-16 with a byte order mark") from None
+        raise ConfigError(f"{file}: the file {NOT_TEXT_MESSAGE}") from None
     except OSError as error:
         raise ConfigError(f"{file}: cannot be read: {error.strerror}") from None
 

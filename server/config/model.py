@@ -6,6 +6,7 @@ import math
 from collections.abc import Mapping
 from dataclasses import field, replace
 
+from ...common.booleans import BOOLEANS
 from ...framework.records import record_class
 from .directives import EMPTY_MAPPING, directive, empty_mapping
 from .init_requests import InitRequest
@@ -46,7 +47,7 @@ class StorageConfig:
     @property
     def forms_cluster(self) -> bool:
         """Whether several servers can use this storage as a cluster."""
-        is_shared = self.type == "postgresql" and str(self.options.get("ha_enabled")).lower() in ("1", "t", "true")
+        is_shared = self.type == "postgresql" and BOOLEANS.get(str(self.options.get("ha_enabled")).lower(), False)
         return is_shared or self.type == "raft"
 
 

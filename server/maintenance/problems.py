@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import groupby, islice, zip_longest
 from typing import TYPE_CHECKING, Any
 
+from ...common.text import printable
 from ...framework.clock import Clock, rfc3339
 from ...framework.metrics import Metrics, Value, value
 from ...framework.problem_kinds import KINDS
@@ -52,7 +53,7 @@ def _dismissal(problem: Problem) -> dict[str, str]:
 
 def _displayable(text: str) -> str:
     """Names and other services' responses must not control a terminal, or be impossible to encode as JSON."""
-    return "".join(character if character.isprintable() else " " for character in mask_tokens(text))
+    return printable(" ".join(mask_tokens(text).splitlines()))
 
 
 class ProblemReports:

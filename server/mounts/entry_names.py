@@ -7,6 +7,7 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Self
 
+from ...common.text import printable
 from ...framework.errors import StorageDamaged
 from ...framework.storage import ReadView
 from .layout import NAMESPACES, ROOT, ROOT_NAMESPACE_ID, Namespace
@@ -140,7 +141,7 @@ class EntryNames:
                 name += f", in namespace {self._namespace_paths.get(namespace_id) or f'with ID {namespace_id}'}"
         else:
             name = _look_up(_CORE_NAMES, key)
-        return "".join(c if c.isprintable() else ascii(c)[1:-1] for c in name or f"storage entry {key}")
+        return printable(name or f"storage entry {key}")
 
     def _name_in_mount(self, key: str) -> str:
         """Return the name of an entry of a secrets engine or auth method, or an empty string for any other key."""

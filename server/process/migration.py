@@ -17,9 +17,9 @@ from typing import Any
 
 import orjson
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats.hcl import HclError, parse
-from ...framework.host.files import decode_file_text
 from ...framework.records import record_class
 from ...framework.storage import Physical
 from ...storage.data_file import HasDataFile
@@ -56,7 +56,7 @@ def load(path: str, environ: Mapping[str, str]) -> Plan:
     except OSError as error:
         raise ConfigError(f"{path}: cannot be read: {error.strerror}") from None
     except ValueError as error:  # HclError or UnicodeDecodeError
-        raise ConfigError(f"{path}: {error if isinstance(error, HclError) else 'is not UTF-8 text'}") from None
+        raise ConfigError(f"{path}: {error if isinstance(error, HclError) else NOT_TEXT_MESSAGE}") from None
     if invalid_blocks := [name for name in _BLOCKS if len(blocks[name]) != 1]:
         raise ConfigError(*(f'{path}: requires one {name} block: {name} "TYPE" {{ ... }}' for name in invalid_blocks))
     stores = {}

@@ -6,11 +6,12 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
+from ...common.durations import MICROSECOND, format_duration, format_go
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.clock import Clock, rfc3339
 from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
-from ...framework.wire import BOOL, INT, SECONDS, format_duration
+from ...framework.wire import BOOL, INT, SECONDS
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.tokens.join_tokens import revoke_all_join_tokens
@@ -264,7 +265,7 @@ def _format_member_state(health: MemberHealth, leader: str, term: int, version: 
         "name": server.id,
         "address": server.address,
         "node_status": "alive" if health.connected else "left",
-        "last_contact": _format_precise_duration(health.seconds_since_contact),
+        "last_contact": format_go(round(health.seconds_since_contact * 1_000_000) * MICROSECOND),
         "last_term": term,
         "last_index": health.last_index,
         "healthy": health.healthy,
@@ -274,10 +275,3 @@ def _format_member_state(health: MemberHealth, leader: str, term: int, version: 
         "node_type": kind,
         **({"storage_damaged": True} if health.storage_damaged else {}),
     }
-
-
-def _format_precise_duration(seconds: float) -> str:
-    """Format a duration as Go does, with fractions for durations under a minute."""
-    if seconds >= 1:
-        return f"{seconds:.3f}".rstrip("0").rstrip(".") + "s" if seconds < 60 else format_duration(int(seconds))
-    return f"{seconds * 1000:.3f}".rstrip("0").rstrip(".") + "ms" if seconds else "0s"

@@ -8,6 +8,7 @@ from itertools import count
 from math import inf
 from typing import TYPE_CHECKING
 
+from ...common.booleans import BOOLEANS
 from ...framework.errors import InvalidRequest, NotSet, StoreError, StoreUnreachable
 from ..unknown_settings import warn_of_unknown
 from .base import BaseStore
@@ -26,7 +27,6 @@ _NUMERIC_DEFAULTS = {
     "max_connect_retries": 0,
     "performance_multiplier": 1,
 }
-_BOOLEAN_VALUES = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False, "": False}
 _SETTINGS = {"connection_url", "table", "ha_table", "ha_enabled", "skip_create_table", *_NUMERIC_DEFAULTS}
 
 
@@ -162,6 +162,6 @@ def _int_setting(config: Mapping[str, object], name: str, default: int) -> int:
 def _bool_setting(config: Mapping[str, object], name: str) -> bool:
     """Return the storage setting ``name`` as a boolean. Raises InvalidRequest if it is not a recognized spelling."""
     text = str(config.get(name, ""))
-    if (flag := _BOOLEAN_VALUES.get(text.lower())) is None:
+    if (flag := BOOLEANS.get(text.lower() or "false")) is None:
         raise InvalidRequest(f'storage "postgresql": {name} must be true or false, not {text!r}')
     return flag

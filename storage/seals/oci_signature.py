@@ -15,6 +15,8 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text, unix_newlines
+
 _DEFAULT_CONFIG_FILE = "~/.oci/config"
 
 
@@ -33,7 +35,10 @@ class OciRequestSigner:
         )
         parser = configparser.ConfigParser(interpolation=None)
         try:
-            parser.read_string(Path(config_path).expanduser().read_text("utf-8-sig"), config_path)
+            text = decode_file_text(Path(config_path).expanduser().read_bytes())
+            parser.read_string(unix_newlines(text), config_path)
+        except UnicodeDecodeError:
+            raise ValueError(f"{config_path} {NOT_TEXT_MESSAGE}") from None
         except configparser.Error as error:
             raise ValueError(error.message) from None
         if name != parser.default_section and not parser.has_section(name):

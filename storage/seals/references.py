@@ -6,8 +6,8 @@ import logging
 import os
 from pathlib import Path
 
+from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
 from ...framework.errors import InvalidRequest
-from ...framework.host.files import decode_file_text
 from ...framework.wire import strip_pasted
 
 _log = logging.getLogger(__name__)
@@ -42,9 +42,9 @@ def resolve(setting: str, source: str) -> str:
     try:
         text = strip_pasted(decode_file_text(content))
     except UnicodeDecodeError:
-        text = ""
+        raise InvalidRequest(f"{setting}: {source} {NOT_TEXT_MESSAGE}") from None
     if not text:
-        raise InvalidRequest(f"{setting}: {source} is empty, or is not text")
+        raise InvalidRequest(f"{setting}: {source} is empty")
     return text
 
 

@@ -10,8 +10,8 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from ...common.text import decode_file_text
 from ...framework.formats.hcl import parse
-from ...framework.host.files import decode_file_text
 from ...framework.host.paths import exists, is_directory
 
 _PROC_DIR = Path("/proc")  # only Linux has it

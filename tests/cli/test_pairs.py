@@ -58,9 +58,12 @@ def test_a_value_is_what_is_in_its_file_to_the_byte(tmp_path: Path) -> None:
     assert parse([f"a=@{tmp_path}/key.pem"]) == {"a": "\ufeffa\r\nb\r\n"}
 
 
-def test_a_value_can_come_from_a_file_in_utf_16(tmp_path: Path) -> None:
-    (tmp_path / "request.csr").write_bytes("ü\r\n".encode("utf-16"))
-    assert parse([f"csr=@{tmp_path}/request.csr"]) == {"csr": "ü\r\n"}
+def test_the_encoding_of_a_value_is_never_guessed(tmp_path: Path) -> None:
+    (tmp_path / "value").write_bytes(b"a\0b\0")
+    assert parse([f"a=@{tmp_path}/value"]) == {"a": "a\0b\0"}
+    (tmp_path / "value").write_bytes("ü\r\n".encode("utf-16"))
+    with pytest.raises(PairError, match="save it as UTF-8"):
+        parse([f"a=@{tmp_path}/value"])
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -45,11 +45,14 @@ def test_a_setting_can_have_the_text_of_a_file(tmp_path):
 
 def test_files_are_read_in_common_encodings(tmp_path):
     files = ServerFiles(str(tmp_path))
-    for number, encoding in enumerate(("utf-8-sig", "utf-16", "latin-1")):
+    for number, encoding in enumerate(("utf-8-sig", "utf-16")):
         path = tmp_path / str(number)
         path.write_text(f"Größe\n{PEM}", encoding=encoding)
         assert files.text(str(path)) == f"Größe\n{PEM}"
     assert PEM in files.certificates(str(tmp_path / "0"))
+    path.write_text(f"Größe\n{PEM}", encoding="latin-1")
+    with pytest.raises(OSError, match="save it as UTF-8"):
+        files.text(str(path))
 
 
 def test_a_setting_is_checked_without_reading_its_file():

@@ -3,8 +3,9 @@ from __future__ import annotations
 import contextlib
 
 import pytest
+from caveau.common.durations import format_duration
 from caveau.framework import wire
-from caveau.framework.wire import Wire, format_duration, parse_bool, parse_duration
+from caveau.framework.wire import Wire, parse_bool, parse_duration
 from hypothesis import given, note, settings
 from hypothesis import strategies as st
 

@@ -12,7 +12,6 @@ from pathlib import Path
 
 from ....cli import dotenv, terminal
 from ....cli.errors import CommandError
-from ....cli.files import decode_text
 from ....cli.flags import Flags
 from ....cli.invocation import Invocation
 from ....cli.machine_credentials import default_machine, load_credential
@@ -29,7 +28,7 @@ from .errors import Outage, ProjectError
 from .passes import Syncer
 from .plan import Change, plan
 from .processes import Processes
-from .project import FILE_NAME, Project, load_project, read_source
+from .project import FILE_NAME, Project, load_project, read_project_text
 from .rendering import parse_env
 from .state import Record, State, Update, is_service_running
 from .target import Target
@@ -130,7 +129,7 @@ def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | Non
                 advice = 'Name another file with -file, or edit it and run "caveau sync add" without arguments.'
                 raise ProjectError("config", f"{FILE_NAME} already declares {file.path} differently. {advice}")
             return None
-    return decode_text(read_source(directory / FILE_NAME)).rstrip("\n") + "\n" + table
+    return read_project_text(directory).rstrip("\n") + "\n" + table
 
 
 def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:

@@ -13,11 +13,11 @@ from pathlib import Path
 from ....cli import terminal
 from ....cli.command import Arity, Command
 from ....cli.commands.kv_dotenv import RAW
-from ....cli.durations import HOUR, SECOND
 from ....cli.errors import CommandError
 from ....cli.flags import Flag
 from ....cli.invocation import Invocation
 from ....cli.machine_credentials import joined_machines
+from ....common.durations import HOUR, SECOND
 from ....framework.host.systemd import notify_systemd
 from ...errors import format_error
 from .add import add

@@ -11,7 +11,7 @@ from itertools import zip_longest
 from pathlib import Path
 
 from ....cli import dotenv
-from ....framework.host.files import decode_file_text
+from ....common.text import decode_file_text
 from ....framework.host.systemd import expand_unit_name
 from .command_files import compose_files, uses_compose
 from .errors import ProjectError

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 
 from ....cli import dotenv
-from ....framework.host.files import decode_file_text
+from ....common.text import decode_file_text
 from . import objections
 from .errors import ProjectError
 from .merge import Merge, differing, digests_of, merge

@@ -9,8 +9,8 @@ import unicodedata
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from ....cli import durations
-from ....cli.files import decode_text
+from ....common import durations
+from ....common.text import NOT_TEXT_MESSAGE, decode_file_text, unix_newlines
 from ....framework.host.owners import resolve_owner
 from ...errors import format_error
 from ..reading import canonical_path
@@ -61,7 +61,7 @@ def load_project(directory: Path, text: str | None = None) -> Project:
     """Read the project file, or ``text`` in its place, and the templates. Raises ProjectError."""
     try:
         require_trusted(directory)
-        table = _parse_toml(decode_text(read_source(directory / FILE_NAME)) if text is None else text)
+        table = _parse_toml(read_project_text(directory) if text is None else text)
         entries = table.pop("file", None)
         _check_keys(table, _PROJECT_KEYS)
         if not (entries and isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)):
@@ -75,7 +75,7 @@ def load_project(directory: Path, text: str | None = None) -> Project:
             taken.add(target)
             if file.raw and file.path == ".env" and table.get("compose"):
                 raise ValueError(".env cannot be raw, because Compose would interpret the quotes and $ in its values")
-        if not 0 < (timeout := durations.parse(table.get("timeout", "10m"))) <= 24 * durations.HOUR:
+        if not 0 < (timeout := durations.parse_nanoseconds(table.get("timeout", "10m"))) <= 24 * durations.HOUR:
             raise ValueError("timeout must be positive, and at most 24h")
     except OSError as error:
         advice = '. Run "caveau sync remove" with this path. If the project has moved, run "caveau sync add" there.'
@@ -85,6 +85,14 @@ def load_project(directory: Path, text: str | None = None) -> Project:
         raise ProjectError("config", f"{FILE_NAME}: {error}") from None
     compose, command = (tuple(table.get(key, ())) for key in ("compose", "command"))
     return Project(directory, files, compose, command, timeout / durations.SECOND, table.get("apply_edits", False))
+
+
+def read_project_text(directory: Path) -> str:
+    """Read the project file. Raises OSError or ProjectError."""
+    try:
+        return unix_newlines(decode_file_text(read_source(directory / FILE_NAME)))
+    except UnicodeDecodeError:
+        raise ProjectError("config", f"{FILE_NAME} {NOT_TEXT_MESSAGE}.") from None
 
 
 def read_source(path: Path) -> bytes:

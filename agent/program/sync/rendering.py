@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import shlex
-from codecs import BOM_UTF16_BE, BOM_UTF16_LE
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any
 
 from ....cli import dotenv
-from ....framework.host.files import decode_file_text
+from ....common.text import NOT_TEXT_MESSAGE, decode_file_text, printable
 from ..fields import field_text, unsafe_names
 from .errors import ProjectError
 from .project import FILE_NAME, File
@@ -18,15 +17,13 @@ from .state import Baseline
 _HEADER = "# caveau sync keeps these values current. Change them in Caveau.\n"
 _NO_VALUE = "<no value>"
 _MAX_NAMES_SHOWN = 10
-_ENCODING_BY_MARK = {BOM_UTF16_LE: "utf-16-le", BOM_UTF16_BE: "utf-16-be"}
 
 
 def render(file: File, fields: dict[str, Any]) -> bytes:
-    """Render a template, in its own encoding, or a single field. Raises ProjectError."""
+    """Render a template, whose other bytes stay as they are, or a single field. Raises ProjectError."""
     if file.template is not None:
-        source = file.template.encode(errors="surrogateescape")
-        if encoding := _ENCODING_BY_MARK.get(source[:2]):
-            return _render_template(file, source.decode(encoding, "replace"), fields).encode(encoding, "replace")
+        if "\0" in file.template:  # In UTF-16, no action would be found, and the file would get no values.
+            raise ProjectError("render", f"The template of {file.path} {NOT_TEXT_MESSAGE}.")
         return _render_template(file, file.template, fields).encode(errors="surrogateescape")
     if file.field not in fields:
         problem = f"{file.path} needs the field {file.field} of {' or '.join(file.secrets)}, which does not exist."
@@ -42,7 +39,7 @@ def parse_env(data: bytes, *, raw: bool) -> dict[str, str]:
     try:
         return (dotenv.parse_raw if raw else dotenv.parse)(decode_file_text(data))
     except UnicodeDecodeError:
-        raise dotenv.DotenvError("it is not UTF-8 text.") from None
+        raise dotenv.DotenvError(f"it {NOT_TEXT_MESSAGE}.") from None
 
 
 def values_of(file: File, data: bytes) -> dict[str, str] | bytes:
@@ -55,7 +52,7 @@ def values_of(file: File, data: bytes) -> dict[str, str] | bytes:
 
 def format_names(names: Iterable[str]) -> str:
     """Whoever edits a secret chooses its fields' names, so they are shortened and escaped."""
-    shown = [ascii(name[:64])[1:-1] for name in sorted(names)]
+    shown = [printable(name[:64]) for name in sorted(names)]
     return ", ".join(shown[:_MAX_NAMES_SHOWN]) + (" and others" if shown[_MAX_NAMES_SHOWN:] else "")
 
 
@@ -81,7 +78,9 @@ def render_env(file: File, variables: dict[str, str], old: bytes | None) -> byte
     """Keep the layout of the ``old`` content, but write UTF-8, which every consumer reads. Raises ProjectError."""
     if old is not None and values_of(file, old) == variables:
         return old
-    text = _HEADER if old is None else old.decode(_ENCODING_BY_MARK.get(old[:2], "utf-8"), "replace")
+    text = _HEADER
+    with suppress(UnicodeDecodeError):  # A file that is not text has no layout to keep.
+        text = text if old is None else decode_file_text(old)
     try:
         return dotenv.update(text, variables, raw=file.raw).encode()
     except dotenv.DotenvError as error:

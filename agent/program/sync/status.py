@@ -7,8 +7,8 @@ import time
 from typing import Any
 
 from ....cli import terminal
-from ....cli.durations import format_compact
 from ....cli.invocation import Invocation
+from ....common.durations import format_compact
 from .compose.copies import describe_old
 from .decisions import describe_problem
 from .errors import ProjectError

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from dataclasses import field
 
+from ....common.durations import format_compact
 from ....framework.records import record_class
 from ....framework.toolkit.limits import min_limit
 
@@ -58,13 +59,6 @@ def _capped_warning(label: str, value: str, requested: int, limit: int) -> str:
     long, and ``value`` names what was capped.
     """
     return (
-        f'{label} of "{duration_text(requested)}" exceeded the effective max_ttl of "{duration_text(limit)}"; '
+        f'{label} of "{format_compact(requested)}" exceeded the effective max_ttl of "{format_compact(limit)}"; '
         f"{value} is capped accordingly"
     )
-
-
-def duration_text(seconds: int) -> str:
-    """Format a duration as ``1h30m``, ``45s`` or ``0s``."""
-    hours, rest = divmod(int(seconds), 3600)
-    minutes, secs = divmod(rest, 60)
-    return "".join(f"{n}{unit}" for n, unit in ((hours, "h"), (minutes, "m"), (secs, "s")) if n) or "0s"

@@ -15,7 +15,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from ....framework.host.files import decode_file_text
+from ....common.text import NOT_TEXT_MESSAGE, decode_file_text
 from .documents import DocumentItem, parse
 from .entry import ConfigFilesError, DeclaredConfig, Entry
 from .paths import unquote
@@ -206,15 +206,15 @@ class _Reader:
             # The value may be a password, so it must not appear in error messages.
             error_prefix = f"{origin}: {field} starts with @, so it refers to a file, but that file"
             try:
-                return Literal(self._read_text(file, error_prefix))
+                return Literal(self._read_text(file, error_prefix, is_value=True))
             except OutsideTree:
                 raise ConfigFilesError(f"{error_prefix} is outside the configuration directory") from None
             except ConfigFilesError as error:
                 raise ConfigFilesError(f"{error}. For a literal @, start the value with \\@") from None
         return value
 
-    def _read_text(self, path: Path, name: str, *, anywhere: bool = False) -> str:
-        """Read a text file, which error messages call ``name``.
+    def _read_text(self, path: Path, name: str, *, anywhere: bool = False, is_value: bool = False) -> str:
+        """Read a text file, which error messages call ``name``. The encoding of a value is never guessed.
 
         Raises ConfigFilesError if it is unreadable, too large or not text, and OutsideTree if it is outside the
         directory.
@@ -227,11 +227,11 @@ class _Reader:
                 raw = self._tree.read(path, _MAX_FILE_BYTES)
             if len(raw) > _MAX_FILE_BYTES:
                 raise ConfigFilesError(f"{name} is larger than {_MAX_FILE_BYTES >> 20} MiB")
-            return decode_file_text(raw)
+            return raw.decode("utf-8-sig") if is_value else decode_file_text(raw)
         except OSError as error:
             raise ConfigFilesError(f"{name} cannot be read: {error.strerror}") from None
         except UnicodeDecodeError:
-            raise ConfigFilesError(f"{name} is not a text file") from None
+            raise ConfigFilesError(f"{name} {NOT_TEXT_MESSAGE}") from None
 
     def _display_name(self, path: Path) -> str:
         """Return the path to show in messages: relative to the root directory, or only the file name if outside it."""

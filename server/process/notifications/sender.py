@@ -12,7 +12,7 @@ import sys
 from collections.abc import Mapping
 from pathlib import Path
 
-from ....framework.host.files import decode_file_text
+from ....common.text import decode_file_text
 from .failure import capture_failure
 
 _FILE_SCHEME = "file://"

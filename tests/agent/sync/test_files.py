@@ -138,13 +138,13 @@ def test_the_advised_import_verifies_the_servers_own_ca(host, site, monkeypatch)
 @pytest.mark.parametrize(("encoding", "newline"), [("utf-16-le", "\r\n"), ("utf-16-be", "\n"), ("utf-8", "\r")])
 def test_files_from_other_systems_keep_their_text(host, encoding, newline):
     ENV.write_text("\ufeff# café\nPW=hunter1\nUSER_NAME=ann\n", encoding, newline=newline)
-    Path("tpl").write_text("\ufeffcafé {{ .PW }}", encoding)
+    Path("tpl").write_text("\ufeffcafé {{ .PW }}", "utf-8")
     host.sync("add", "secret/nas/app")
     host.sync("add", "-file=conf", "-template=tpl", "secret/nas/app")
     host.rotate("hunter2")
     host.sync()
     assert ENV.read_text("utf-8") == "# café\nPW=hunter2\nUSER_NAME=ann\n"
-    assert Path("conf").read_text(encoding) == "\ufeffcafé hunter2"
+    assert Path("conf").read_text("utf-8") == "\ufeffcafé hunter2"
 
 
 def test_systemd_a_shell_and_compose_read_each_delivered_value_exactly(host):

@@ -243,12 +243,11 @@ async def test_invalid_csrs_are_rejected(ca):
     "spoilt",
     [
         lambda text: "\ufeff" + text.replace("\n", "\r\n"),
-        lambda text: "\0".join(text),
         lambda text: text.replace("\n", "\\n"),
         lambda text: "Certificate Request:\n    Data:\n" + text + "\n\n",
         lambda text: text.replace("CERTIFICATE REQUEST", "NEW CERTIFICATE REQUEST"),
     ],
-    ids=["Windows", "UTF-16", "escaped", "with text", "old label"],
+    ids=["Windows", "escaped", "with text", "old label"],
 )
 async def test_csr_encoding_variants_are_accepted(ca, spoilt):
     assert certificate(await ca.post("sign/any", csr=spoilt(csr()))).public_key() == KEY.public_key()

@@ -76,7 +76,7 @@ def test_a_token_file_from_windows(tmp_path, encoding):
     target = {"leader_api_addr": "http://a", "join_token_file": str(file)}
     assert JoinTarget.from_options(target).join_token == "cj.abc"
     file.write_bytes(b"\xff\x00\xff")
-    with pytest.raises(InvalidRequest, match=f"join_token_file: {file} is not text"):
+    with pytest.raises(InvalidRequest, match=f"join_token_file: {file} is not UTF-8 text"):
         JoinTarget.from_options(target)
 
 

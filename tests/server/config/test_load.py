@@ -237,7 +237,7 @@ def test_missing_and_unreadable_files(write, tmp_path):
     (tmp_path / "empty").mkdir()
     assert "contains no .hcl or .json file" in problems(str(tmp_path / "empty"))
     (tmp_path / "latin.hcl").write_bytes(b'cluster_name = "\xe9"')
-    assert "must be UTF-8, or UTF-16" in problems(str(tmp_path / "latin.hcl"))
+    assert "save it as UTF-8" in problems(str(tmp_path / "latin.hcl"))
 
 
 def test_an_empty_configuration_says_what_to_add(write):

@@ -157,7 +157,7 @@ def test_a_denied_request_says_why_there_is_no_token_until_its_file_appears(serv
     with pytest.raises(StoreError, match=r"permission denied \(the seal has no token"):
         asyncio.run(TransitSeal(address, "", "unseal", "transit").wrap(ROOT_KEY))
     seal = TransitSeal(address, f"file://{file}", "unseal", "transit", renews=False)
-    for problem, next_content in (("No such file", b"\n"), ("is empty", b"\x80"), ("is not text", b"t")):
+    for problem, next_content in (("No such file", b"\n"), ("is empty", b"\x80"), ("is not UTF-8 text", b"t")):
         with pytest.raises(StoreError, match=problem):
             asyncio.run(seal.wrap(ROOT_KEY))
         file.write_bytes(next_content)

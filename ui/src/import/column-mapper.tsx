@@ -84,12 +84,6 @@ export function ColumnMapper({
   );
   return (
     <Card title="Columns">
-      {table.encodingGuessed ? (
-        <p>
-          This file is not UTF-8, so it was read as Windows-1252 (Western European). If letters such as é look wrong
-          below, the passwords will be wrong too. In that case, save the file as UTF-8 and try again.
-        </p>
-      ) : null}
       {escaped === null ? null : (
         <Checkbox
           label="Convert &amp;amp;, &amp;lt; and &amp;gt; in this LastPass export back to &amp;, < and >"

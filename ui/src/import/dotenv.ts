@@ -3,7 +3,6 @@
 import { parseDotenv } from "../secrets/dotenv";
 import { otherFormatAdvice } from "../secrets/import-formats";
 import { verbatim } from "../translation";
-import type { DecodedText } from "./encoding";
 import { ImportError, type Values } from "./item";
 
 export interface DotenvFile {
@@ -15,7 +14,7 @@ export interface DotenvFile {
 }
 
 /** Return null if the file is not a .env file. Throws ImportError, also for SOPS files and Kubernetes Secrets. */
-export function parseDotenvFile({ text, encodingGuessed }: DecodedText, fileName: string): DotenvFile | null {
+export function parseDotenvFile(text: string, fileName: string): DotenvFile | null {
   const firstLine = /^[ \t]*([^#\s].*)/m.exec(text)?.[1] ?? "";
   // Excel names its delimiter in a first line such as "sep=;".
   if (/\.[ct]sv$/i.test(fileName) || /^sep=\W+$/i.test(firstLine)) return null;
@@ -24,7 +23,6 @@ export function parseDotenvFile({ text, encodingGuessed }: DecodedText, fileName
   const advice = (isDotenv || /^(---|\[|[\w./-]+:(\s|$))/.test(firstLine)) && otherFormatAdvice(text, fileName);
   if (advice) throw new ImportError(advice);
   if (!isDotenv) return null;
-  if (encodingGuessed) throw new ImportError("This file is not UTF-8 text. Save it again as UTF-8.");
   const name = /^(.*)\.env(\.txt)?$/i.exec(fileName)?.[1] ?? "";
   const warnings: string[] = [];
   const skippedNames: string[] = [];

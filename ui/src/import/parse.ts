@@ -1,8 +1,8 @@
 // Detects an export's format from its content and calls the matching parser.
 
+import { decodeFileText, NOT_TEXT_MESSAGE } from "../file-text";
 import { parseArchive } from "./archive";
 import { type DotenvFile, parseDotenvFile } from "./dotenv";
-import { decodeText } from "./encoding";
 import { ImportError, type ParsedExport } from "./item";
 import { parseJsonExport } from "./json";
 import { parseKeePassXml } from "./keepass";
@@ -27,10 +27,6 @@ const UNSUPPORTED_FORMATS: [RegExp, string][] = [
     /^(Website name|Application): .*$[^]*^Login: /m,
     "Kaspersky Password Manager text exports are not supported. Export a CSV file instead.",
   ],
-  [
-    /^SQLite format 3/,
-    "This file is a database, not an export. Open it in your password manager and export a CSV file.",
-  ],
 ];
 
 /** Choose a parser by magic bytes or leading text. Throws ImportError with advice for known unsupported formats. */
@@ -45,16 +41,22 @@ function detectAndParse(bytes: Uint8Array, fileName: string): ParsedFile {
   if (startsWithBytes(bytes, 0xd0, 0xcf, 0x11, 0xe0)) {
     throw new ImportError("This file is a spreadsheet. Save it as a UTF-8 CSV file and import that file.");
   }
-  const { text, encodingGuessed } = decodeText(bytes);
+  if (startsWithBytes(bytes, ...new TextEncoder().encode("SQLite format 3"))) {
+    throw new ImportError(
+      "This file is a database, not an export. Open it in your password manager and export a CSV file.",
+    );
+  }
+  const text = decodeFileText(bytes);
+  if (text === null) throw new ImportError(NOT_TEXT_MESSAGE);
   const trimmed = text.trimStart();
   const advice = UNSUPPORTED_FORMATS.find(([pattern]) => pattern.test(trimmed))?.[1];
   if (advice) throw new ImportError(advice);
   if (trimmed.startsWith("<")) return parseKeePassXml(trimmed);
   const uncommented = trimmed.replace(/^(?:(?:#|\/\/).*[\r\n]\s*)+/, "");
   if (/^(\{|\[\s*\{)/.test(uncommented)) return parseJsonExport(uncommented, fileName);
-  const dotenv = parseDotenvFile({ text, encodingGuessed }, fileName);
+  const dotenv = parseDotenvFile(text, fileName);
   if (dotenv) return dotenv;
-  return { ...parseTable(text), encodingGuessed }; // untrimmed: a leading tab is an empty first cell
+  return parseTable(text); // untrimmed: a leading tab is an empty first cell
 }
 
 /** Parse a file into items, variables, or a table whose columns still need mapping. Throws ImportError. */

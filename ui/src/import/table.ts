@@ -20,8 +20,6 @@ export interface CsvTable {
   hasEntities?: boolean;
   /** Whether to decode them. */
   escaped: boolean;
-  /** Whether the file was not Unicode and was decoded as Windows-1252. */
-  encodingGuessed?: boolean;
 }
 
 /** Excel's optional first line, which declares the separator. */

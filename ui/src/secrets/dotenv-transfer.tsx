@@ -11,19 +11,15 @@ import { saveFile } from "../components/download";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showErrorToast, showToast } from "../components/toast";
+import { decodeFileText, NOT_TEXT_MESSAGE } from "../file-text";
 import { verbatim } from "../translation";
 import { parseDotenv, renderDotenv, toVariableNames } from "./dotenv";
 import { otherFormatAdvice } from "./import-formats";
 
-/** Read a file in UTF-8, or in UTF-16 with a byte order mark. Throws instead of guessing, which could alter a value. */
 async function readText(file: File): Promise<string> {
-  const bytes = new Uint8Array(await file.arrayBuffer());
-  const encoding = bytes[0] === 0xff ? "utf-16le" : bytes[0] === 0xfe ? "utf-16be" : "utf-8";
-  try {
-    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
-  } catch {
-    throw new Error("This file is not UTF-8 text. Save it again as UTF-8.");
-  }
+  const text = decodeFileText(new Uint8Array(await file.arrayBuffer()));
+  if (text === null) throw new Error(NOT_TEXT_MESSAGE);
+  return text;
 }
 
 /** Run a function of `dotenv.ts`, whose errors contain the names of variables. */

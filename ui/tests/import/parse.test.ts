@@ -140,8 +140,6 @@ test.each([
   ["with a byte order mark", bytes(`\uFEFF${GERMAN}`)],
   ["in UTF-16, as Excel's Unicode text", utf16(GERMAN.replaceAll(";", "\t").replace("\t drei", "; drei"), true, true)],
   ["in UTF-16 with the other order", utf16(GERMAN, false, true)],
-  ["in UTF-16 without a mark", utf16(GERMAN, true, false)],
-  ["as Windows saves it", Uint8Array.from([...GERMAN].map((letter) => letter.charCodeAt(0)))],
   ["with Excel's line about the separator", bytes(`sep=;\r\n${GERMAN}`)],
 ])("parses CSV %s", (_, content) => {
   expect(fromTable(content)).toEqual([
@@ -178,6 +176,8 @@ test.each([
     /Kaspersky/,
   ],
   ["a file in two encodings", Uint8Array.from([...bytes("name,password\nMüller,"), 0xfc, 10]), /UTF-8/],
+  ["UTF-16 without a mark", utf16("name,password\na,b\n", true, false), /Save it again as UTF-8/],
+  ["Windows-1252", Uint8Array.from([...GERMAN].map((letter) => letter.charCodeAt(0))), /Save it again as UTF-8/],
   ["plain text", bytes("hello"), /one line per entry/],
   ["an empty file", bytes(""), /one line per entry/],
 ])("rejects %s with advice on what to export instead", (_, content, message) => {

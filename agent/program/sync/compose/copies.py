@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from .....cli import dotenv
-from .....framework.host.files import decode_file_text
+from .....common.text import decode_file_text
 from ..errors import ProjectError
 from ..project import File
 from ..rendering import format_names, values_of

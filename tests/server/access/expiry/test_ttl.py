@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.framework.toolkit.limits import min_limit
-from caveau.server.access.expiry.ttl import calculate_ttl, duration_text
+from caveau.server.access.expiry.ttl import calculate_ttl
 from hypothesis import assume, given
 from hypothesis import strategies as st
 
@@ -67,14 +67,6 @@ def test_reduced_lifetimes_come_with_a_warning(asked, ttl, warning):
     age = asked.pop("age", 0)
     life = calculate_ttl(**({"wanted": 0} | asked), default=600, system_max=3600, start=0.0, now=float(age))
     assert (life.ttl, life.warnings) == (ttl, [warning] if warning else [])
-
-
-@pytest.mark.parametrize(
-    ("number", "text"),
-    [(0, "0s"), (1, "1s"), (60, "1m"), (3600, "1h"), (3661, "1h1m1s"), (768 * 3600, "768h"), (3605, "1h5s")],
-)
-def test_duration_text(number, text):
-    assert duration_text(number) == text
 
 
 @pytest.mark.parametrize(

@@ -202,9 +202,11 @@ async def test_the_list_is_bounded_and_reveals_no_secrets(server):
     assert len(problems[0]["cause"]) <= 2000
 
 
-async def test_control_characters_are_removed(server):
+async def test_control_characters_are_escaped(server):
     server.core.problems.job("maintenance", "a\x1b[2J").fail("b\udcff\u202e\n")
-    assert [(problem["subject"], problem["cause"]) for problem in await listed(server)] == [("a [2J", "b   ")]
+    assert [(problem["subject"], problem["cause"]) for problem in await listed(server)] == [
+        (r"a\x1b[2J", r"b\udcff\u202e")
+    ]
 
 
 @pytest.mark.parametrize("path", ["sys/problems", "sys/problems/active-node"])

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.cli import durations
-from caveau.cli.durations import SECOND
+from caveau.common import durations
+from caveau.common.durations import SECOND
 from caveau.framework.wire import parse_duration
 from hypothesis import given
 from hypothesis import strategies as st
@@ -17,9 +17,9 @@ from hypothesis import strategies as st
 def test_parse(text: str, nanoseconds: int | None) -> None:
     if nanoseconds is None:
         with pytest.raises(ValueError, match="invalid duration"):
-            durations.parse(text)
+            durations.parse_nanoseconds(text)
     else:
-        assert durations.parse(text) == nanoseconds
+        assert durations.parse_nanoseconds(text) == nanoseconds
 
 
 @pytest.mark.parametrize(
@@ -42,14 +42,14 @@ def test_human_leaves_empty_parts_out(seconds: int, text: str) -> None:
 
 @given(st.integers(min_value=-(10**15), max_value=10**15))
 def test_durations_survive_being_written_and_read(nanoseconds: int) -> None:
-    assert durations.parse(durations.format_go(nanoseconds)) == nanoseconds
+    assert durations.parse_nanoseconds(durations.format_go(nanoseconds)) == nanoseconds
 
 
 @pytest.mark.parametrize("digits", [11, 400, 5000])
 @pytest.mark.parametrize("unit", ["", "h"])
 def test_a_number_that_is_too_long_is_an_invalid_duration(unit: str, digits: int) -> None:
-    with pytest.raises(ValueError, match='invalid duration "999'):
-        durations.parse("9" * digits + unit)
+    with pytest.raises(ValueError, match=r"out of range|more than 1000 characters"):
+        durations.parse_nanoseconds("9" * digits + unit)
 
 
 @pytest.mark.parametrize(
@@ -58,4 +58,4 @@ def test_a_number_that_is_too_long_is_an_invalid_duration(unit: str, digits: int
      ("106751d", 106751 * 86400)],
 )  # fmt: skip
 def test_flags_and_the_api_accept_the_same_texts(text: str, seconds: int) -> None:
-    assert durations.parse(text) / SECOND == parse_duration(text) == seconds
+    assert durations.parse_nanoseconds(text) / SECOND == parse_duration(text) == seconds
