@@ -57,7 +57,7 @@ class Sink:
         except OSError as error:
             if wanted == required:
                 raise
-            # Agents that may not change a file's owner have always worked with uid and gid, which used to be ignored.
+            # An agent that may not change a file's owner must still deliver its token.
             write_private(self.path, token.encode(), config.mode, *required)
             _log.warning("cannot apply uid and gid to a sink", extra=values(path=str(self.path), error=error.strerror))
 

@@ -94,8 +94,8 @@ class PolicyParams(Username, TokenParams, old=("policies",)):
 class User(StoredRole):
     """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API.
 
-    ``passkey_binding`` is a random value that the user's passkeys must match (see ``server/identity/passkeys``). If an
-    earlier release drops it, they no longer replace the password. ``passkey_only`` means that the password is a random
+    ``passkey_binding`` is a random value that the user's passkeys must match (see ``server/identity/passkeys``). If it
+    is missing, they no longer replace the password. ``passkey_only`` means that the password is a random
     value that nobody knows. It grants nothing.
     """
 

@@ -396,7 +396,7 @@ class Client:
 def _reject_held(method: str, path: str, request_headers: Headers, body: bytes) -> None:
     """Raise ApprovalRequired if a successful response has only the token of a request that waits for approval.
 
-    Vault, OpenBao and 0.8.0 do not mark such a token, so any wrapping that the request did not ask for counts too.
+    Vault and OpenBao do not mark such a token, so any wrapping that the request did not ask for counts too.
     """
     if not _WRAP_INFO.search(body):
         return

@@ -25,7 +25,7 @@ async def report_if_elsewhere(
 
     ``exists`` looks it up at ``server``, which may only be a new address of the server that has issued it.
     """
-    issuer = lease.internal.get("server")  # missing in leases from Vault and from 0.9.0
+    issuer = lease.internal.get("server")  # missing in leases from Vault, and in those that 0.9.0 stored
     if not issuer or issuer == _name(server):
         return
     is_repeated_cleanup = req.op == "recover"

@@ -133,7 +133,7 @@ def renewed_groups(sent: backend.Auth, returned: backend.Auth) -> list[str] | No
 
 def encode_auth(auth: Auth) -> backend.Auth:
     """Translate the login of a token that the plugin is to renew."""
-    auth = replace(auth, **auth.internal.get("login", {}))  # missing in tokens from Vault and from earlier releases
+    auth = replace(auth, **auth.internal.get("login", {}))  # missing in tokens from Vault
     return backend.Auth(
         lease_options=_encode_lease_options(auth, auth.internal.get("issue_time", 0.0)),
         internal_data=orjson.dumps(auth.internal.get("internal")),

@@ -3,8 +3,8 @@
 It is the sum of a number for each value, taken from the last four bytes of its GCM tag. Decryption finds all other
 damage. Triggers keep the sum, so it needs no Python in a commit.
 
-It is stored as the row ID of the one row that has the store's position. Each commit writes that page anyway, and
-0.4.0 expects it there. A new row ID of 1, as after VACUUM, means that there is no digest.
+It is stored as the row ID of the one row that has the store's position. That is part of the format, and each
+commit writes that page anyway. A new row ID of 1, as after VACUUM, means that there is no digest.
 """
 # ruff: noqa: S608 - the statements are built from constants
 

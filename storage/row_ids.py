@@ -2,8 +2,8 @@
 
 SQLite gives a new row the highest ID plus one. After the disk has lost a write, an entry may still refer to that ID.
 A counter could lose a write too, so the IDs are random: SQLite picks 62 random bits once a table has a row with the
-highest possible ID (https://sqlite.org/autoinc.html). That row belongs to no entry. It leaves the schema as it is,
-which 0.4.0 requires.
+highest possible ID (https://sqlite.org/autoinc.html). That row belongs to no entry. It is part of the format, and
+needs no change to the schema.
 
 A new copy is filled before it gets the row, because appending is faster.
 """

@@ -78,5 +78,5 @@ def _is_secret(body: bytes, endpoint: str) -> bool:
         return False
     if not isinstance(response, dict) or "data" not in response:
         return False
-    # Only this status has "data". Other endpoints do not rely on mount_type, which older servers omit.
+    # Only this status has "data". Other endpoints do not rely on mount_type, which some versions of Vault omit.
     return endpoint != "internal/ui/address" or response.get("mount_type", "") not in ("", "system", "ns_system")

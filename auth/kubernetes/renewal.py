@@ -75,6 +75,6 @@ async def _confirm_account(server: TokenReviewer, config: Config, auth: Auth, no
             pass  # The JWT may have expired or lost its pod, and the permission may have been granted since the login.
         else:
             return
-    # Tokens from earlier releases and from Vault have this metadata too.
+    # Tokens from Vault have this metadata too.
     namespace, name, uid = (auth.meta.get(f"service_account_{part}", "") for part in ("namespace", "name", "uid"))
     await server.confirm(ServiceAccount(namespace, name, uid))

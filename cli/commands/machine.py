@@ -54,7 +54,7 @@ def add(run: Invocation) -> int:
 
 
 def _supports_machines(run: Invocation) -> bool:
-    """Vault and older releases return 404 because they lack the route, and must not be left with a new auth method."""
+    """Vault returns 404 because it lacks the route, and must not be left with a new auth method."""
     try:
         run.client.request("GET", _PATH)
     except APIError as e:

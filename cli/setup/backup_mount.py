@@ -92,7 +92,7 @@ class Mount(NamedTuple):
             run_tool("systemctl", "enable", "--quiet", "--no-reload", unit)
         _DROP_IN.parent.mkdir(exist_ok=True)
         own_files.write(site, _DROP_IN, (_MARKER + _DROP_IN_TEXT.format(path=self.path)).encode())
-        manual = _DROP_IN.with_name("backup.conf")  # from the guide of 0.5.0; it keeps the disk from being ejected
+        manual = _DROP_IN.with_name("backup.conf")  # On a host of 0.5.0, it keeps the disk from being ejected.
         if is_file(manual) and manual.read_text() == f"[Service]\nReadWritePaths=-{directory}\n":
             manual.unlink()
         run_tool("systemctl", "daemon-reload")

@@ -99,7 +99,7 @@ def mark_destroyed(version: Version) -> Version:
 
 
 def _later_field(default: Callable[[], Any]) -> Any:
-    """Declare a field that older servers do not have. They ignore it, and keep it when they change the secret."""
+    """Declare a field outside the stored array. A node that lacks it ignores it, and keeps it when it writes."""
     return field(default_factory=default, metadata={LATER: True})
 
 
@@ -133,8 +133,8 @@ class Secret:
     def encode(self) -> bytes:
         """Encode the secret for storage as a JSON array of its original fields, in declaration order.
 
-        Servers of all versions expect exactly these fields. Newer fields are therefore stored as a JSON string in
-        ``versions`` under the key "0", which older servers preserve as if it were a version.
+        The array always has exactly these fields. Newer fields are stored as a JSON string in ``versions`` under the
+        key "0", which a node that lacks them preserves as if it were a version.
         """
         values: list[Any] = [*vars(self).values()]
         if newer_fields := {

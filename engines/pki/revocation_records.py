@@ -1,4 +1,4 @@
-"""The stored form of a revocation, which earlier releases read and write too. See ``store.py`` for the keys."""
+"""The stored form of a revocation. See ``store.py`` for the keys."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ COPY = b"copy"
 
 _NO_CERTIFICATE = b"-"
 _SHARED = "shared_serial_number"
-"""The field of a record that lists several revocations, or one with its own certificate. Earlier releases would apply
-such a record to the wrong certificate, so they must reject it, as they do with any unknown field."""
+"""The field of a record that lists several revocations, or one with its own certificate. Its presence makes a
+reader without support for it reject the record, instead of applying it to the wrong certificate."""
 
 
 @record_class(frozen=True, slots=True)

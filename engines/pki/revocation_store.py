@@ -6,7 +6,7 @@ and CRLs both get their contents from ``revocation_by``.
 
 A CRL is too large to read each record, so it is built from the names in an index. Clients choose a CRL by the CA's key
 identifier, so the index has a folder for each name and key identifier (``Issuer.authority``), and ``complete_index``
-adds whatever a folder lacks. Earlier releases build their CRLs from the same folders.
+adds whatever a folder lacks.
 
 An imported CA certificate can copy the name and key identifier of another CA, and so share its folder. The revocation
 of a CA certificate is therefore also listed in ``_CA_CERTIFICATES``, and counts only if its signature matches.
@@ -55,7 +55,7 @@ class RevocationStore(Store):
             needs_record = issuer.revoked and not issuer.self_signed and issuer.expires_at > self.clock.time()
             if needs_record and await self.revocation_of(storage, issuer.certificate) is None:
                 await self._record(storage, authorities, issuer.certificate, issuer.revoked, 0)
-            # An earlier release marks only one of a CA's CRLs as changed.
+            # In a store of an earlier release, only one of a CA's CRLs is marked as changed.
             if any(other.authority != issuer.authority for other in authorities.issuers_of_ca(issuer)):
                 mark_changed(storage, issuer.authority, "upgrade")
 
@@ -175,7 +175,7 @@ class RevocationStore(Store):
             # A CRL has one entry for a serial number, even if its CA has used that number twice.
             if previous := await self.revocation_of(storage, certificate):
                 time, reason = previous.time, previous.reason
-            # An existing revocation may refer to the stored certificate only because an earlier release assumed so.
+            # An existing revocation without a certificate of its own may not be for the stored certificate.
             own_certificate = "" if is_stored and not revocations else base64.b64encode(der).decode()
             revocation = Revocation(time, folders[0], reason, own_certificate, is_expiry)
             revocations.append(revocation)
@@ -259,7 +259,7 @@ async def _revoked_certificate(
     if revocation.certificate:
         return parse_certificate(base64.b64decode(revocation.certificate))
     certificate = parse_certificate(await get_intact(storage, CERTIFICATES + serial))
-    # Earlier releases did not keep a revoked certificate if another CA's certificate had taken its serial number.
+    # A record of an earlier release lacks its certificate even if another CA's certificate has its serial number.
     filed_under = authorities.issuers_of_authority(revocation.authority)
     if certificate and filed_under and claimed_authority(certificate) != revocation.authority:
         return certificate if any(issuer.has_issued(certificate) for issuer in filed_under) else None

@@ -72,7 +72,7 @@ class PasswordRoutes(Store):
         password = str(uuid.uuid4())
         name = _otp_storage_key(password)
         req.storage.put(name, orjson.dumps({"ip": address, "username": username, "role_name": p.role}))
-        # Vault and earlier releases ignore the role's TTLs, so these never extend the mount's default.
+        # Vault ignores the role's TTLs, so these never extend the mount's default.
         ttl = min_limit(role.ttl, role.max_ttl, self.system.default_ttl())
         return Response(
             data={"ip": address, "key": password, "key_type": OTP, "port": role.port, "username": username},

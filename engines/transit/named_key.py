@@ -49,7 +49,7 @@ CONVERGENT = 3
 """How new versions of convergent keys compute nonces: HMAC-SHA256 of the plaintext, with a derived key."""
 
 HKDF_SHA256, COUNTER_HMAC = "hkdf_sha256", "hmac-sha256-counter"
-"""The key derivation functions. OpenBao uses the second for imported keys, as earlier Caveau versions did."""
+"""The key derivation functions. OpenBao uses the second for imported keys."""
 
 
 @record_class(frozen=True)

@@ -32,8 +32,8 @@ class ClockRecord(StoredRecord):
     """
 
     time: float = 0.0
-    ahead: float = 0.0  # how much later the system time is; 0.4.0 has this instead of ``ahead_since``
-    setback: float = 0.0  # only 0.4.0 uses this field and the next
+    ahead: float = 0.0  # how much later the system time is; a record of 0.4.0 has this instead of ``ahead_since``
+    setback: float = 0.0  # only records of 0.4.0 set this field and the next
     uptime: float = 0.0
     ahead_since: float = later_field(0.0, ignorable=True)
     behind_since: float = later_field(0.0, ignorable=True)

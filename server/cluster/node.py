@@ -42,7 +42,7 @@ _log = logging.getLogger(__name__)
 _CONNECT_TIMEOUT_SECONDS = 5.0
 _HELLO_TIMEOUT_SECONDS = 1.0
 _MAX_RESPONSE_BYTES = 4096
-_TIME_FIELD = "time?"  # sent with the node info; older nodes ignore a name that ends in a question mark
+_TIME_FIELD = "time?"  # sent with the node info; a node ignores an unknown name that ends in a question mark
 _PROBLEMS_FIELD = "problems?"
 HANDOVER_FIELD = "handover_key?"
 

@@ -54,7 +54,7 @@ _HOP_BY_HOP_HEADERS: Final = frozenset(
 )
 """Headers that apply only to a single connection, and are not forwarded (RFC 9110, section 7.6.1)."""
 _CONNECT_TIMEOUT_SECONDS = 3.0
-_RESPONSE_GRACE_SECONDS = 90.0  # beyond the time limit, for an active node that is frozen, cut off or older
+_RESPONSE_GRACE_SECONDS = 90.0  # beyond the time limit, for an active node that is frozen or cut off
 _UPLOAD_TIMEOUT_SECONDS = 3600.0  # for the response to a request with a streamed body
 _IDLE_SECONDS = 30.0  # an idle connection is not reused after this time; the server keeps it open longer
 _MAX_IDLE_CONNECTIONS = 64

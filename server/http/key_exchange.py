@@ -35,8 +35,7 @@ _GROUPS: Final = {
 def restrict(context: ssl.SSLContext, listener: ListenerConfig) -> tuple[str, ...]:
     """Restrict ``context`` to one of the listener's key exchange groups, and return all those that pyOpenSSL can offer.
 
-    Groups that cannot be offered or enforced only cause a warning, because an earlier release ignored this setting and
-    such configurations must still start.
+    Groups that cannot be offered or enforced only cause a warning, so that a configuration from Vault still starts.
     """
     from OpenSSL import SSL  # slow to import
 

@@ -52,7 +52,7 @@ class Directory(Folder[T]):
         """
         shared_key, exact_key = self.alias_name_keys(accessor, name)
         record = await self._get_by_index(view, exact_key)
-        # An older node may have renamed the alias without deleting this entry.
+        # The entry can be stale, so the record decides whether the alias still has this name.
         if record is not None and name in alias_names(record, accessor):
             return record
         record = await self._get_by_index(view, shared_key)
@@ -134,7 +134,7 @@ class Directory(Folder[T]):
         """Yield the entities or groups that have KV grants in the mount with this UUID."""
         for id_ in await view.list(f"{self._grants}{mount}/"):
             record = await self.get(view, id_)
-            # An older node may have changed or deleted the record without updating this index.
+            # The index can be stale, so the record decides.
             if record is not None and any(grant.mount == mount for grant in record.grants):
                 yield record
 

@@ -77,7 +77,7 @@ class EntityRoutes(RouteGroup):
             entity = replace(entity, disabled=p.disabled)
         warnings = list[str]()
         if old is not None and old.disabled != entity.disabled:
-            # Enabling counts too, because the entity may have been disabled by an earlier release, which revoked less.
+            # Enabling revokes too, so that it never revives a credential.
             warnings = (await self.revoker.revoke(req, Event.DISABLED, entity)).warnings
         await self.requirements.save_entity(req, entity, old)
         if entity.disabled and req.caller.entity_id in (entity.id, *entity.merged):

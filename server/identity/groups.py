@@ -119,7 +119,7 @@ class GroupRoutes(RouteGroup):
     def _other_sides(self) -> IntactView:
         """The view in which a write that repeats a group's members looks at the members' side of the memberships.
 
-        After a repair by an earlier release, the two sides can disagree, and repeating the change must then take
+        In a store that was repaired, the two sides can disagree, and repeating the change must then take
         effect. This reads every entity or group, so it is outside the transaction, which any login would abort.
         """
         return IntactView(self.identity.area.committed)

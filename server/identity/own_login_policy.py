@@ -1,7 +1,7 @@
 """The policy ``MOUNT-own-login``, with which the users of a userpass mount manage their own accounts.
 
 Its rules contain the path of the mount, so the server keeps them up to date. A policy that anyone has edited is left
-alone. The name and the text are exactly those that the UI of earlier releases wrote, so that its policy is reused.
+alone. The name and the text are fixed, so that a policy that the UI of an earlier release stored is reused.
 """
 
 from __future__ import annotations

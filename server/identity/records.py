@@ -117,7 +117,7 @@ class Entity(StoredRecord):
     def load(cls, raw: bytes) -> Self:
         """Decode a stored entity, including its aliases."""
         values = _decode_fields(raw)
-        values.pop("is_revoking", None)  # Release 0.4.0 sets this only so that earlier ones reject the entity.
+        values.pop("is_revoking", None)  # A record of 0.4.0 can have this field, which means nothing.
         aliases = tuple(from_stored(Alias, tuples(alias)) for alias in values["aliases"])
         return from_stored(cls, values | {"aliases": aliases})
 

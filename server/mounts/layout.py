@@ -18,7 +18,7 @@ core/webhooks/events/<id>/...             events that a webhook still has to pos
 core/deletions/<id>                       data of removed mounts and namespaces that is still being deleted
 namespaces/<id>/core/mounts/<uuid>        mount table, with one entry per mount
 namespaces/<id>/core/auth/<uuid>          auth mount table
-namespaces/<id>/core/mounts-changed       only used by earlier releases
+namespaces/<id>/core/mounts-changed       unused; stores of earlier releases have it
 namespaces/<id>/logical/<uuid>/...        data of a secrets engine
 namespaces/<id>/auth/<uuid>/...           data of an auth method
 namespaces/<id>/identity/...              entities and groups, see server/identity/store.py

@@ -209,10 +209,9 @@ class MountEntry:
         return (name.lower(), name.upper()) if self.type in CASE_SENSITIVE_TYPES else (name.lower(),)
 
     def dump(self) -> bytes:
-        """Serialize the entry. Catalog plugin types get a marker, so that older servers do not load a built-in
-        engine.
+        """Serialize the entry. Catalog plugin types get a marker, so that no node loads a built-in engine instead.
 
-        ``case_sensitive_alias`` is stored as an option, where earlier releases have stored it and expect it.
+        In the stored form, ``case_sensitive_alias`` is an option.
         """
         entry = replace(self, type=_CATALOG_TYPE_MARKER + self.type, registered=False) if self.registered else self
         if (is_sensitive := self.config.case_sensitive_alias) is not None:

@@ -390,7 +390,7 @@ class MountTable:
 
     async def restore(self, view: View, deletion: Deletion, entry: MountEntry) -> None:
         """Restore a disabled mount. ``entry`` is its old entry, possibly with another path. Raises InvalidRequest."""
-        if entry.table == "auth":  # it may have been disabled by an earlier release, which revoked less
+        if entry.table == "auth":  # Restoring never revives a credential.
             await self._revoke_credentials(entry.accessor, view)
         self._shared.deletions.delete(view, deletion.id)
         self._expiry.remove(view, deletion.until, KIND, deletion.id)

@@ -134,7 +134,7 @@ def _status_codes(p: HealthParams, *, shares_database: bool) -> dict[str, int]:
                 codes[standby] = codes["activecode"]
         except ValueError:
             raise InvalidRequest("") from None
-    # Health checks written for PostgreSQL storage expect an ordinary standby, as in Vault Community and Caveau 0.1.0.
+    # Health checks written for PostgreSQL storage expect an ordinary standby, as in Vault Community.
     if shares_database and not p.performancestandbycode and not parse_bool(p.perfstandbyok):
         codes["performancestandbycode"] = codes["standbycode"]
     return codes

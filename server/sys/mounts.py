@@ -335,7 +335,7 @@ def enable_request_bodies(entry: MountEntry) -> list[dict[str, Any]]:
     """
     defaults = default_config(entry.table, entry.type).wire()
     config = {name: value for name, value in entry.config.wire().items() if value != defaults.get(name)}
-    if entry.config.case_sensitive_alias and entry.type in CASE_SENSITIVE_TYPES:  # the default of 0.4.0
+    if entry.config.case_sensitive_alias and entry.type in CASE_SENSITIVE_TYPES:  # as 0.4.0 stored it
         config.pop("case_sensitive_alias", None)
     names = ("description", "external_entropy_access", "local", "plugin_version", "seal_wrap")
     fields = {name: value for name in names if (value := getattr(entry, name))} | ({"config": config} if config else {})

@@ -33,8 +33,8 @@ _RECORD = struct.Struct("<qqI")
 
 
 class CommitCounter(NamedTuple):
-    """The random ID of a store, and the number of its commits. Only the repair of 0.4.0 uses
-    ``kv_root``, the root page of the table ``kv``."""
+    """The random ID of a store, and the number of its commits. ``kv_root``, the root page of the table ``kv``, is
+    reserved: commits copy it, and nothing uses it."""
 
     store: int
     commits: int

@@ -68,7 +68,7 @@ class Settings:
 
 def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T | None]]:
     """Create a seal, and a function that returns its variant without white space around a plugin's settings, or None if
-    they have none. 0.4.0 removed it, so its data can need that variant."""
+    they have none. Data that 0.4.0 sealed can need that variant."""
     values: list[str] = []
 
     def record(value: str) -> str:

@@ -74,7 +74,7 @@ class Expiry:
         self._failure: Exception | None = None
         self._dispatch_lock = asyncio.Lock()  # prevents two callers from starting the same entries
         self._worker_freed = asyncio.Event()
-        # 0.4.0 gave some deadlines a second entry of this kind. The first one suffices.
+        # In a store of 0.4.0, some deadlines have a second entry of this kind. The first one suffices.
         self.register("early", job=lambda due: store.remove(due.key))
 
     def register(

@@ -91,8 +91,8 @@ async def ambiguous_policies(list_keys: Callable[[str], Awaitable[Sequence[str]]
 
 
 async def report_ambiguous_policies(store: Store, namespaces: Iterable[Namespace]) -> None:
-    """Log the policies that have a marker. Removes the markers of those that an older version has rewritten or deleted,
-    or whose namespace is gone."""
+    """Log the policies that have a marker. Removes the markers of those that were rewritten or deleted, or whose
+    namespace is gone."""
     by_id = {namespace.id: namespace for namespace in namespaces}
     names = []
     for id_, name in await ambiguous_policies(store.list):

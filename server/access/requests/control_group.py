@@ -47,7 +47,7 @@ class NeedsApproval(Exception):
 class Approval:
     """One entity's approval. ``time`` is in seconds since the epoch.
 
-    ``factors`` has names, which need not be unique and decide nothing. It is stored because 0.9.0 requires the field.
+    ``factors`` has names, which need not be unique and decide nothing. It is stored for a peer with 0.10.0.
     The approval counts while ``generation`` is the entity's current one (see ``identity/generations.py``).
     """
 

@@ -1,6 +1,6 @@
 """The index of service tokens by entity: ``sys/token/entity/<entity id>/<token key>`` in each namespace.
 
-Release 0.1.0 had no such index, and damage can remove entries from it. The first use in a namespace therefore migrates
+A store of 0.1.0 has no index, and damage can remove entries from it. The first use in a namespace therefore migrates
 it: a scan finds the tokens without an entry, and a background task adds their entries and records the namespace as
 complete. Readers use the result of the scan meanwhile, so no revocation waits for a write, or fails with one.
 
@@ -136,7 +136,7 @@ class EntityIndex:
 async def _load_migrated(view: ReadView) -> list[str]:
     """Return the prefixes of the namespaces whose index is complete.
 
-    Release 0.9.0 stores them in another field. That one is ignored, because 0.8.0 may have repaired the store since.
+    Only the field ``prefixes`` counts. A repair may have removed entries without updating any other field.
     """
     record: dict[str, list[str]] = orjson.loads(await get_intact(view, ENTITY_INDEX_KEY) or b"{}")
     return record.get("prefixes", [])

@@ -16,7 +16,7 @@ from .accessors import KEY_SIZE
 from .entry import GENERATION, LOGIN, MOUNT, ROOT_PATH, TokenEntry
 
 SHARED_FOLDER: Final = "sys/token/anchor/"
-"""Where release 0.4.0 listed its shared lease parents. The entries are now only deleted."""
+"""Where a store of 0.4.0 lists its shared lease parents. The entries are only deleted."""
 _COPIED: Final = (LOGIN, MOUNT)  # the extensions by which a revocation selects tokens
 _KEY_PREFIX: Final = "0" * 14
 _KEY_SUFFIX_BYTES: Final = KEY_SIZE - len(_KEY_PREFIX) // 2

@@ -60,7 +60,7 @@ class Access(NamedTuple):
         ``secret/data/x``. The path of an LDAP library also matches its check-outs.
         """
         paths = [self.full_path]
-        # Older servers do not log the mount, which is then assumed to end at the first such segment.
+        # An entry of an earlier release lacks the mount, which is then assumed to end at the first such segment.
         mount = self.mount or f"{self.path.partition('/data/')[0]}/"
         if self.path.startswith(f"{mount}data/"):
             paths.append(self.namespace + mount + self.path.removeprefix(f"{mount}data/"))

@@ -3,7 +3,7 @@
 A token's policies are a copy, which is acceptable because the token expires. A webhook does not expire, so it also
 records the login that assigned those policies, and the generations of the entities on whose authority it was created.
 
-A batch token or a webhook from before release 0.4.0 lacks its account. It is attributed by name, as 0.4.0 does.
+A batch token or a webhook from before release 0.4.0 lacks its account. It is attributed by name.
 """
 
 from __future__ import annotations

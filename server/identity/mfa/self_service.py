@@ -1,8 +1,8 @@
 """Two-factor authentication (2FA) that users manage themselves, and the administrator's view of it.
 
-It consists of ordinary login MFA objects, so that Vault's API, older nodes and exports see the same state: a TOTP
+It consists of ordinary login MFA objects, so that Vault's API and exports see the same state: a TOTP
 method, the enforcement ``own-choice`` for users who have a key, and the enforcement ``two-factor-required`` for the
-auth mounts on which everyone needs one. The web UI of earlier releases created the first two under the same names.
+auth mounts on which everyone needs one. Existing objects with the first two names are reused.
 """
 
 from __future__ import annotations
@@ -136,7 +136,7 @@ class SelfService:
             return Enforcement(
                 new_id(), OPT_IN_ENFORCEMENT, (method_id,), auth_method_types=PERSONAL_AUTH_TYPES, with_key_only=True
             )
-        # The UI of earlier releases only named userpass mounts.
+        # An enforcement that an earlier release stored names only userpass mounts.
         if stored.with_key_only and not stored.auth_method_types:
             return replace(stored, auth_method_types=PERSONAL_AUTH_TYPES)
         return stored

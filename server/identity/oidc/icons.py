@@ -25,7 +25,7 @@ async def icon_field(view: ReadView, client_name: str, client: Client) -> dict[s
     if stored is None:
         return {}
     client_id, instance, icon = stored.decode().rsplit(" ", 2)
-    # An older release deletes a client without its icon, which must not pass to a new client of the same name.
+    # An icon that has outlived its client must not pass to a new client of the same name.
     return {"icon": icon} if client.is_same(client_id, instance) else {}
 
 

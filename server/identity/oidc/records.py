@@ -122,7 +122,7 @@ class Client(Settings):
             "If true, the client can obtain its own tokens with the client credentials flow.", vault_check=no_problem
         ),
     ] = False
-    # Earlier releases can ignore the following fields, because they then issue and reveal less.
+    # A node can safely ignore the following fields, because it then issues and reveals less.
     standard_scopes: Annotated[
         bool, Field("If true, the client can request the built-in scopes profile, email and groups.")
     ] = later_field(False, ignorable=True)

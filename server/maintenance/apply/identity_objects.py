@@ -44,8 +44,7 @@ class EntityResource(IdentityResource):
             try:
                 await self.api.write(f"identity/entity/id/{actual['id']}/sessions/revoke", {"all": True})
             except ApiError as error:
-                # Vault and earlier releases lack this route, and a token that could delete entities there must still be
-                # able to.
+                # Vault lacks this route, and permission to delete an entity must be enough.
                 if not error.is_unsupported and error.status != 403:
                     raise
         await super().delete()

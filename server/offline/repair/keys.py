@@ -212,7 +212,7 @@ class KeyRecovery:
 def _usable_rows(copied: Mapping[str, bytes], salvage: Salvage) -> dict[str, Version]:
     """Return the entries of the unseal copy that a repair may use.
 
-    The server keeps the copy up to date, but an earlier release does not, and a restored backup can leave a copy from
+    The server keeps the copy up to date, but a copy from a restored backup or an earlier release can be from
     another time. Its keys must not replace the current ones. So it is exact if the database has the same keyring or
     sealed root key, and ignored if it has only others. If the database has lost both, it counts as an older version.
     The recovery key is left out, because it can change while those two do not.

@@ -30,8 +30,8 @@ async def is_created_by_setup(tenant: Tenant, point: str, root: x509.Certificate
     domains = _permitted_domains(root)
     if domains and domains == set(fields.get("data", {}).get("permitted_dns_domains", ())):
         return True
-    # The first release set no name constraints, and a setup that restores a snapshot may configure other names. Such a
-    # CA is as old as the storage. This test alone is not enough, because a downgrade rewrites the version history.
+    # A CA of 0.1.0 has no name constraints, and a setup that restores a snapshot may configure other names. Such a
+    # CA is as old as the storage. This test alone is not enough, because the version history can be incomplete.
     return any(
         abs(root.not_valid_before_utc.timestamp() + backdating - first["installed"]) <= _MAX_INITIALIZATION_SECONDS
         for first in orjson.loads(await tenant.store.get(VERSIONS_KEY) or b"[]")[:1]

@@ -1,6 +1,6 @@
 """Retains compacted segments back to the last verified snapshot. Together, the two are an exact copy of the data.
 
-A retained segment has another suffix, so that neither a starting node nor an earlier release reads it.
+A retained segment has another suffix, so that a starting node does not read it.
 """
 
 from __future__ import annotations

@@ -291,7 +291,7 @@ class Wal:
             offset += len(encoded)
             self._track_record(record)
         if padding_bytes := self._padding_after(offset):
-            # Earlier releases skip an END record, but would take a gap or a new kind of record for damage.
+            # A reader skips an END record, but takes a gap or an unknown kind of record for damage.
             padding = Record(RecordKind.END, 0, 0, bytes(padding_bytes - RECORD_HEADER_BYTES))
             encoded, self._chain = encode_record(padding, self._segment_number, self._chain, self._durable_offset)
             encoded_records.append(encoded)

@@ -96,8 +96,8 @@ class UnsealCopy:
     def find_damaged_key(self, rows: Mapping[str, bytes]) -> str | None:
         """Compare the ``rows`` of a database with this copy, and return the key of the one that is damaged, if any.
 
-        A difference alone proves nothing. The copy is outdated after a crash between the two writes, or after an older
-        version has used the directory. But a real change encrypts an entry again, which changes nearly all of its
+        A difference alone proves nothing. The copy is outdated after a crash between the two writes, or in a directory
+        of an earlier release. But a real change encrypts an entry again, which changes nearly all of its
         bytes, or it affects several entries.
         """
         changed = [key for key in self.rows if rows.get(key) != self.rows[key]]

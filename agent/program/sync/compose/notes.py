@@ -162,7 +162,7 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
 
     for container in filter(compose.is_local, result.containers):
         if not update.paths and container.id not in update.outdated:
-            continue  # Release 0.8.0 has begun this update, and has already replaced the container.
+            continue  # In an update that 0.8.0 stored, this container is already replaced.
         before = state.proof.digests.get(container.id, [])
         has_origin = any(note.origin for note in notes_on(container, notes))
         was_forced = container.id in update.forced and container.id not in state.start_times
