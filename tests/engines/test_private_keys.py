@@ -17,7 +17,8 @@ HEAD = "020101300506032b657004220420"
         bytes.fromhex(f"3072{HEAD}") + SEED
         + bytes.fromhex("a01f301d060a2a864886f70d01090914310f0c0d437572646c6520436861697273812100") + PUBLIC,
         bytes.fromhex(f"3053{HEAD}") + SEED + bytes.fromhex("a123032100") + PUBLIC,  # as ring writes it
-        bytes.fromhex(f"308180{HEAD}") + SEED + bytes(81),
+        bytes.fromhex(f"308182{HEAD}") + SEED + bytes.fromhex("a02f302d060a2a864886f70d01090914311f0c1d") + b"a" * 29
+        + bytes.fromhex("812100") + PUBLIC,  # longer than 127 bytes
     ],
 )  # fmt: skip
 def test_an_ed25519_key_in_both_versions(der):
@@ -27,6 +28,7 @@ def test_an_ed25519_key_in_both_versions(der):
     assert key.public_key().public_bytes_raw() == PUBLIC
 
 
-def test_invalid_der_is_rejected():
+@pytest.mark.parametrize("der", [b"0.\2\1\1", bytes.fromhex(f"3053{HEAD}") + SEED], ids=["malformed", "truncated"])
+def test_invalid_der_is_rejected(der):
     with pytest.raises(ValueError, match="deserialize"):
-        load_private_key(b"0.\2\1\1")
+        load_private_key(der)
