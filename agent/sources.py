@@ -143,14 +143,7 @@ class Sources:
         def secret(path: str, *args: str) -> Any:
             if not args or any(args):
                 return get("secret", path, args)
-            # With only empty arguments, Vault Agent writes. Earlier releases read, so that still comes first.
-            if Key(_EMPTY_WRITE, path.strip().strip("/")) not in self._entries:
-                try:
-                    return get("secret", path)
-                except APIError as error:
-                    if error.status not in (403, 405):
-                        raise
-            return get(_EMPTY_WRITE, path)
+            return get(_EMPTY_WRITE, path)  # With only empty arguments, Vault Agent writes.
 
         def secrets(path: str) -> Any:
             return get("secrets", path)

@@ -19,7 +19,6 @@ from typing import TYPE_CHECKING
 
 from ..framework.errors import InvalidRequest
 from ..framework.formats.base64text import decode_input
-from ..framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
     from pysequoia import Cert
@@ -43,8 +42,8 @@ class PgpKey:
                 "keybase: names must be resolved by the client; send the PGP key itself, base64-encoded or "
                 "ASCII-armored"
             )
-        with extra("pgp", "a PGP key"):
-            from pysequoia import Cert
+        from pysequoia import Cert
+
         raw = _decode(text)
         try:
             self._cert: Cert = Cert.from_bytes(raw)
@@ -83,8 +82,6 @@ async def check_cost(texts: Sequence[str]) -> None:
 
 
 def _run_trial(keys: list[str]) -> None:
-    with extra("pgp", "a PGP key"):
-        import pysequoia  # noqa: F401
     seconds = _TRIAL_CPU_SECONDS + _TRIAL_CPU_SECONDS_PER_KEY * min(len(keys), 255)
     status = subprocess.run(  # noqa: S603
         [sys.executable, "-P", str(Path(__file__).with_name("pgp_trial.py")), str(seconds)],

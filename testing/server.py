@@ -224,7 +224,7 @@ class Server:
         """
         try:
             lines = self._send("POST", "sys/dev/vault-warnings", {})["warnings"]
-        except Exception:  # the server may be older or stopped, or the test may have blocked or mocked the network
+        except Exception:  # the server may be stopped, or the test may have blocked or mocked the network
             return
         if lines:
             _warn("\n".join(lines), VaultWouldRejectWarning, stacklevel=3)

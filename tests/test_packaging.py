@@ -38,7 +38,7 @@ EXTRAS = PROJECT["project"]["optional-dependencies"]
 SEALS = {"awskms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"}
 RUNTIME = [
     *PROJECT["project"]["dependencies"],
-    *(requirement for name in {"aws", "cassandra", "pgp", "ldap", "radius", *SEALS} for requirement in EXTRAS[name]),
+    *(requirement for name in {"cassandra", *SEALS} for requirement in EXTRAS[name]),
 ]
 SHIPPED = "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing"
 LOCKS = "requirements-server.lock", "requirements-runtime.lock", "requirements.lock"

@@ -6,23 +6,18 @@ import hashlib
 import hmac
 import os
 import re
-import sys
 import time
-from contextlib import suppress
 from typing import Any
 
 from ...framework.formats.go_dates import format_go_time
 from ...framework.formats.gotemplate import TemplateError
-from ...framework.formats.regex import LegacyRegex, Regex, RegexError, compile_legacy
+from ...framework.formats.regex import Regex, RegexError
 from . import go_strings
 from .go_strings import to_bytes
 from .values import FunctionTable
 
 _UNICODE_WORD = re.compile(r"\w(?:\w|(?<=[^\W\d_])[.:'’](?=[^\W\d_])|(?<=\d)[.,;'](?=\d))*")
 """A word as Unicode defines it (UAX 29): ``db.password`` is a single word."""
-_CLASS_ITEM = re.compile(r"\\.|\[:\^?\w+:\]", re.DOTALL)  # an escape or a POSIX class
-_PATTERN_TOKEN = re.compile(rf"\\.|\[\^?\]?(?:{_CLASS_ITEM.pattern}|[^\\\]])*\]|\$", re.DOTALL)
-"""An escape, a character class or ``$``."""
 _LETTER = re.compile(r"[^\W\d_]")
 
 
@@ -58,42 +53,11 @@ def to_title(text: str) -> str:
 
 
 def compile_regex(pattern: str) -> Regex:
-    """Compile a regular expression in Go's syntax, falling back to Python's for features that earlier releases
-    accepted, such as lookaround. Raises TemplateError if it is invalid.
-    """
+    """Compile a regular expression in Go's syntax. Raises TemplateError if it is invalid."""
     try:
         return Regex(pattern)
     except RegexError as error:
-        # Earlier releases accepted lookaround and backreferences, and existing templates must keep rendering.
-        with suppress(RegexError):
-            if legacy_pattern := compile_legacy(_to_python(pattern), re.ASCII):
-                return LegacyRegex(legacy_pattern)
         raise TemplateError(f"invalid regular expression: {error}") from None
-
-
-def _to_python(pattern: str) -> str:
-    """Translate what Python would misread: POSIX classes, and the anchors for the end of the text, because Python's
-    ``$`` also matches before a final newline. Raises RegexError for an unknown POSIX class.
-    """
-    anchors = (r"\z",) if re.match(r"\(\?[a-zA-Z]*m", pattern) else (r"\z", "$")
-
-    def translate(token: re.Match[str]) -> str:
-        if token[0] in anchors:
-            return r"\Z"
-        return token[0][0] + _CLASS_ITEM.sub(_expand_posix_class, token[0][1:])
-
-    return _PATTERN_TOKEN.sub(translate, pattern)
-
-
-def _expand_posix_class(item: re.Match[str]) -> str:
-    """Return the characters that RE2 includes in a class such as ``[:alpha:]``. An escape is returned unchanged."""
-    if item[0].startswith("\\"):
-        return item[0]
-    members = Regex(f"[{item[0]}]")
-    # A POSIX class includes either all characters beyond ASCII or none. Single characters are written as ranges too,
-    # so that a hyphen after the class stays literal.
-    ranges = [*((code, code) for code in range(128)), (128, sys.maxunicode)]
-    return "".join(rf"\U{first:08x}-\U{last:08x}" for first, last in ranges if members.matches(chr(first)))
 
 
 def regex_match(pattern: str, text: str) -> bool:

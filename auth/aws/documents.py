@@ -16,7 +16,6 @@ from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from ...framework.clock import parse_rfc3339
 from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
-from ...framework.host.optional_packages import extra
 from ...framework.records import record_class
 from .certificates import Key
 
@@ -66,8 +65,8 @@ def verify_detached(identity: str, signature: str, keys: Sequence[Key]) -> Docum
 
 def verify_pkcs7(text: str, keys: Sequence[Key]) -> Document:
     """Verify a base64 PKCS #7 message and return the document in it. Raises InvalidRequest if verification fails."""
-    with extra("aws", "this login"):
-        from asn1crypto import cms  # also reads BER, which Amazon sends
+    from asn1crypto import cms  # also reads BER, which Amazon sends
+
     try:
         message = cms.ContentInfo.load(_decode_base64(text, "the PKCS#7 signature"))
         if message["content_type"].native != "signed_data":

@@ -13,7 +13,6 @@ from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings, split_urls
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest
-from ...framework.host.optional_packages import extra
 from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.stored_record import later_field
@@ -215,9 +214,8 @@ def render_filter(template: str, values: Mapping[str, str]) -> str:
 
 def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
     """Raise InvalidRequest unless ``template`` is a filter with no variables other than ``variables``."""
-    with extra("ldap", "the auth method ldap"):
-        from ldap3.core.exceptions import LDAPException, LDAPInvalidFilterError
-        from ldap3.operation.search import parse_filter
+    from ldap3.core.exceptions import LDAPException, LDAPInvalidFilterError
+    from ldap3.operation.search import parse_filter
 
     try:
         text = render_filter(template, dict.fromkeys(variables, "x"))

@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
-from ...framework.host.optional_packages import extra
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import LINE, name_wire
@@ -106,9 +105,9 @@ class LoginRoutes(Members):
 
         Raises ServiceFailed if the directory fails. The cause is logged but not returned to the client.
         """
-        with extra("ldap", "the auth method ldap"):
-            from ...framework.clients.ldap.connection import DirectoryError, Rejected
-            from .directory import Directory
+        from ...framework.clients.ldap.connection import DirectoryError, Rejected
+        from .directory import Directory
+
         try:
             return await self._threads.run(Directory(config.effective_at(self.clock.time())), work)
         except (DirectoryError, TimeoutError) as error:

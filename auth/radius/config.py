@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable
 from dataclasses import field
 from typing import Annotated
 
 from ...framework import Field, Request, Response, update
 from ...framework.errors import InvalidRequest
-from ...framework.host.optional_packages import extra
 from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings
@@ -66,11 +64,6 @@ def reject_root_policy(policies: Iterable[str]) -> None:
         raise InvalidRequest("root policy cannot be granted by an auth method")
 
 
-def _import_pyrad() -> None:
-    with extra("radius", "the auth method radius"):
-        import pyrad.packet  # noqa: F401
-
-
 class ConfigRoutes(ReadableConfig[Config]):
     """Configuration endpoints."""
 
@@ -79,7 +72,6 @@ class ConfigRoutes(ReadableConfig[Config]):
     @update("config", exists="config_exists")
     async def write_config(self, req: Request, p: ConfigParams) -> Response | None:
         """Configure the RADIUS server. Settings that are omitted keep their values."""
-        await asyncio.to_thread(_import_pyrad)  # Report a missing package now rather than at login.
         old = await self.config(req.storage) or Config()
         config = old.changed(p, req.data)
         req.storage.put(KEY, config.dump())

@@ -7,7 +7,6 @@ from typing import Annotated, Any
 
 from ...framework import Auth, Field, Params, Request, Response, update
 from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
-from ...framework.host.optional_packages import extra
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import LINE, name_wire
@@ -96,8 +95,8 @@ class RadiusLogins(Users, ConfigRoutes):
         Raises InvalidCredentials if it is wrong, ServiceUnreachable if there is no response, and InvalidRequest if the
         server sends a challenge.
         """
-        with extra("radius", "the auth method radius"):
-            from .client import MAX_NAME_BYTES, MAX_PASSWORD_BYTES, ChallengeRequired, NoResponse, verify_password
+        from .client import MAX_NAME_BYTES, MAX_PASSWORD_BYTES, ChallengeRequired, NoResponse, verify_password
+
         if (
             not is_safe_to_forward(username, password)
             or len(username.encode()) > MAX_NAME_BYTES

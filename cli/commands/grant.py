@@ -43,14 +43,6 @@ def _set_grant(run: Invocation, level: str | None) -> int:
     return _print_grants(run, response)
 
 
-def convert(run: Invocation) -> int:
-    """Replace the policies that the UI of earlier releases generated for a user or group with grants."""
-    path = f"sys/grants/convert/{_holder_path(run)}"
-    with run.on_error("Error converting policies"):
-        response = run.client.write(path, {"dry_run": run.flags.get_bool("dry-run")}, "POST")
-    return _print_grants(run, response)
-
-
 def _print_grants(run: Invocation, response: Secret | None) -> int:
     """Print the warnings and the grants in a response for one user or group."""
     run.print_warnings(response)
@@ -117,15 +109,6 @@ GRANT = Group(
                 ),
                 _DRY_RUN,
             ),
-        ),
-        Command(
-            "convert",
-            convert,
-            "Replaces the policies that the web UI generated in earlier releases with grants.\n\n"
-            "    $ caveau grant convert -user=ann",
-            summary="Convert generated policies to grants",
-            formats=True,
-            flags=(*_HOLDER_FLAGS, _DRY_RUN),
         ),
         Command(
             "list",

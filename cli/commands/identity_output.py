@@ -62,7 +62,7 @@ def client_without_wrapping(run: Invocation) -> Client:
 def link_base(run: Invocation) -> str:
     """Return the public address. Without one, use this command's address, or ``api_addr`` if only that is not local."""
     server: dict[str, Any] = {}
-    with suppress(ClientError):  # older servers lack the path, and the invitation is shown only once
+    with suppress(ClientError):  # the invitation is shown only once, so a failure here must not lose it
         server = client_without_wrapping(run).request_data("GET", "sys/internal/ui/address")
     own = run.client.settings.address
     urls = [str(url) for url in (f"{own.text}{own.prefix}", server.get("api_addr")) if url]

@@ -63,7 +63,6 @@ def _supports_machines(run: Invocation) -> bool:
 
 
 def _add_service_account(run: Invocation, body: dict[str, Any]) -> int:
-    # With this mount, an older server fails instead of ignoring service_account and adding a host.
     mount = {"mount": run.flags.get_string("mount") or "kubernetes"}
     with run.on_error(f"Error adding {body['name']}"):
         machine = extract_data(run, run.echoing_client.write(_PATH, body | mount))
@@ -113,14 +112,14 @@ def show(run: Invocation) -> int:
         ("Entity", printable(machine["entity_name"]) or "n/a"),
         *([] if machine.get("notify", True) else [("Notifications", "off")]),
     ])  # fmt: skip
-    for host in machine.get("hosts", ()):  # older servers have no reports
+    for host in machine["hosts"]:
         seen = (
             f"was last seen at {time}" if (time := host["last_seen"]) else "has not reported since the server started"
         )
         run.echo(f"\n{printable(host['name'])} {seen}.\n")
         run.print_table([_project_row(project) for project in host["projects"]], ("Project", "Status", "Secrets"))
         for project in host["projects"]:
-            if project.get("command"):  # older servers have none
+            if project.get("command"):
                 run.echo(f"\n{_project_advice(project)}")
     return 0
 

@@ -37,8 +37,8 @@ _UNCONFIRMED = (
 
 
 def lockdown(run: Invocation) -> int:
-    with run.on_error("Error preparing the lockdown, which needs sudo and a node with Caveau 0.7.0 or later"):
-        tasks = describe_tasks(run.client)  # also fails early for an older server or a token without sudo
+    with run.on_error("Error preparing the lockdown, which needs sudo"):
+        tasks = describe_tasks(run.client)  # also fails early for a token without sudo
         if run.flags.get_bool("tasks"):
             return run.echo(tasks)
         seal = run.client.request_data("GET", "sys/seal-status")

@@ -13,7 +13,6 @@ from ...framework import Context, Intent, NoParams, Params, Request, Response, d
 from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
 from ...framework.errors import InvalidRequest, existing
-from ...framework.host.optional_packages import extra
 from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
@@ -137,9 +136,9 @@ class ConfigRoutes(AccountEngine):
         Raises AccountError if the directory does not respond, ChangeRejected if it returns an error, and InvalidRequest
         for invalid settings or accounts.
         """
-        with extra("ldap", "the secrets engine ldap"):
-            from ...framework.clients.ldap.connection import DirectoryError, NoResponse
-            from .directory import Directory
+        from ...framework.clients.ldap.connection import DirectoryError, NoResponse
+        from .directory import Directory
+
         config, bind_passwords = await self._load_bind_config()
         try:
             return await self._threads.run(Directory(config, bind_passwords), operation)

@@ -20,7 +20,7 @@ from ...framework.clock import rfc3339
 from ...framework.concurrency import tasks
 from ...framework.engine import Context
 from ...framework.errors import InvalidRequest
-from ...framework.messages import Request, Response, tidying, with_warning
+from ...framework.messages import Request, Response, tidying
 from ...framework.metrics import Value, value
 from ...framework.params import Field, NoParams, Params
 from ...framework.records import record_class
@@ -37,10 +37,6 @@ AUTO_TIDY_TASK_ID = "tidy"
 
 _BATCH_SIZE = 50  # Certificates per transaction.
 _log = logging.getLogger(__name__)
-_BACKOFF_WARNING = (
-    "min_startup_backoff_duration should be at least one second, and not more than max_startup_backoff_duration. Vault "
-    "rejects these values; Caveau waits for a time between the two."
-)
 
 
 class TidyFields(Params):
@@ -173,11 +169,14 @@ class TidyRoutes(CrlStore):
                 "Can not publish a running storage metrics count to metrics without first maintaining that count. "
                 " Enable `maintain_stored_certificate_counts` to enable `publish_stored_certificate_count_metrics`."
             )
+        # Only a write is checked, so that automatic tidying continues with stored values outside this range.
+        if not 1 <= effective["min_startup_backoff_duration"] <= effective["max_startup_backoff_duration"]:
+            raise InvalidRequest(
+                "min_startup_backoff_duration must be at least one second, and at most max_startup_backoff_duration"
+            )
         next_time = (await self.settings(req.storage, SETTINGS)).get("next", 0.0)
         if settings != old or not next_time:  # a script that repeats its writes must not postpone the tidy forever
             self.schedule_tidying(req.storage, settings, next_time)
-        if not 1 <= effective["min_startup_backoff_duration"] <= effective["max_startup_backoff_duration"]:
-            return with_warning(effective, _BACKOFF_WARNING)
         return effective
 
     async def usage(self, storage: ReadView) -> Iterable[Value]:

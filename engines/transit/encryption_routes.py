@@ -15,7 +15,7 @@ from pybase64 import b64encode_as_string
 from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.formats.base64text import decode
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
-from ...framework.messages import NOT_ASKED, Request, Response, with_warning
+from ...framework.messages import NOT_ASKED, Request, Response
 from ...framework.params import Field
 from ...framework.routes import update
 from ...framework.storage import View
@@ -107,7 +107,7 @@ class CipherRoutes(KeyRoutes):
         if "plaintext" not in p.given:
             raise InvalidRequest(_NO_PLAINTEXT)
         key = key or await self._upsert_key(req, p, derived=bool(p.context))
-        return _add_padding_warning(await self._encrypt(key, decode(p.plaintext), p), key, p.padding_scheme)
+        return await self._encrypt(key, decode(p.plaintext), p)
 
     async def existing(self, req: Request, p: KeyName) -> Key | None:
         """Look up the key for the existence check of ``encrypt/``, which decides between create and update."""
@@ -128,9 +128,10 @@ class CipherRoutes(KeyRoutes):
                 p.batch_input, partial(_decrypt_item, key), code=p.partial_failure_response_code,
                 failure={"plaintext": ""}, thread=thread_runner(key.type) if key.type.slow else None,
             )  # fmt: skip
+        _check_padding(key, p.padding_scheme)
         arguments = key, p.ciphertext, p.context, p.associated_data, p.padding_scheme
         plaintext = await thread_runner(key.type)(decrypt, *arguments) if key.type.slow else decrypt(*arguments)
-        return _add_padding_warning({"plaintext": b64encode_as_string(plaintext)}, key, p.padding_scheme)
+        return {"plaintext": b64encode_as_string(plaintext)}
 
     @update("rewrap/{name}", writes=False)
     async def rewrap(self, req: Request, p: Rewrap) -> Response | dict[str, Any]:
@@ -156,8 +157,8 @@ class CipherRoutes(KeyRoutes):
         arguments = (
             key, p.ciphertext, p.context, p.key_version, p.decrypt_padding_scheme, p.encrypt_padding_scheme,
         )  # fmt: skip
-        result = await thread_runner(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
-        return _add_padding_warning(result, key, p.decrypt_padding_scheme or p.encrypt_padding_scheme)
+        _check_padding(key, p.decrypt_padding_scheme or p.encrypt_padding_scheme)
+        return await thread_runner(key.type)(rewrap, *arguments) if key.type.slow else rewrap(*arguments)
 
     @update("datakey/{plaintext}/{name}", writes=False)
     async def data_key(self, req: Request, p: DataKey) -> Response | dict[str, Any]:
@@ -171,13 +172,13 @@ class CipherRoutes(KeyRoutes):
         decode(p.context, BAD_CONTEXT)
         data_key = secrets.token_bytes(p.bits // 8)
         encrypted = await self._encrypt(key, data_key, p)
-        result = {**encrypted, "plaintext": b64encode_as_string(data_key)} if p.plaintext == "plaintext" else encrypted
-        return _add_padding_warning(result, key, p.padding_scheme)
+        return {**encrypted, "plaintext": b64encode_as_string(data_key)} if p.plaintext == "plaintext" else encrypted
 
     async def _encrypt(self, key: Key, plaintext: bytes, p: Encrypt | DataKey) -> dict[str, Any]:
         """Encrypt ``plaintext`` with the options in ``p``, and return the response data with the ciphertext. External
         keys are resolved first and used in a thread.
         """
+        _check_padding(key, p.padding_scheme)
         arguments = plaintext, p.context, p.associated_data, p.key_version, p.padding_scheme
         if key.type is not EXTERNAL:
             return encrypt(key, *arguments)
@@ -226,12 +227,9 @@ def _may_be_rsa(key: Key) -> bool:
     return key.type is EXTERNAL or bool(key.type.family)
 
 
-def _add_padding_warning(result: dict[str, Any], key: Key, padding: str) -> Response | dict[str, Any]:
-    """Return ``result``, with a warning if the request names a padding scheme that the key does not use."""
-    if not padding or _may_be_rsa(key):
-        return result
-    vault_would_reject("only RSA keys take a padding scheme")
-    return with_warning(result, f"the padding scheme has no effect with {key.type.name} keys; Vault rejects it")
+def _check_padding(key: Key, padding: str) -> None:
+    if padding and not _may_be_rsa(key):
+        raise InvalidRequest(f"unsupported key type {key.type.name} for padding scheme")
 
 
 async def _require_decrypt_permission(req: Request, name: str) -> None:

@@ -7,7 +7,6 @@ headers. ``stdlib_http_client`` has a second implementation, for servers that wo
 from __future__ import annotations
 
 import asyncio
-import os
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -17,7 +16,7 @@ from typing import TYPE_CHECKING
 from ..messages import NOTHING
 from ..records import record_class
 from ..tls.trust import client_context
-from .proxies import proxy_for_url, supported_proxy
+from .proxies import supported_proxy
 from .retries import Retries
 
 if TYPE_CHECKING:
@@ -177,8 +176,6 @@ class HttpClient(BaseHttpClient):
                     connector=connector, cookie_jar=aiohttp.DummyCookieJar(), headers={"User-Agent": USER_AGENT}
                 )
             proxy = supported_proxy(url) if self._proxies else ""
-            if proxy and "@" not in proxy and proxy == proxy_for_url(url):  # not if it has lost its TLS
-                proxy = await asyncio.to_thread(_with_netrc_credentials, proxy)
             timeouts = aiohttp.ClientTimeout(
                 timeout or _MIN_TIMEOUT_SECONDS, sock_connect=_CONNECT_TIMEOUT_SECONDS, sock_read=read_timeout
             )
@@ -206,23 +203,6 @@ class HttpClient(BaseHttpClient):
         if self._session is not None:
             await self._session.close()
             self._session = None
-
-
-def _with_netrc_credentials(proxy: str) -> str:
-    """Add the credentials that ``~/.netrc`` has for a proxy to its URL."""
-    import netrc
-
-    from yarl import URL
-
-    url = URL(proxy)
-    try:
-        entry = netrc.netrc(os.environ.get("NETRC") or os.path.expanduser("~/.netrc")).authenticators(url.host or "")
-    except (OSError, ValueError, netrc.NetrcParseError):
-        entry = None
-    if entry is None:
-        return proxy
-    login, account, password = entry
-    return str(url.with_user(login or account).with_password(password))
 
 
 async def read_body(response: ClientResponse, max_bytes: int) -> bytes:

@@ -37,7 +37,7 @@ def proxy_for_url(url: str, *, by_default: bool = True, like_go: bool = False) -
     exclusions = filter(None, (entry if like_go else entry.lstrip(".") for entry in entries))
     if host == "localhost" or any(_matches(entry, host, port) for entry in exclusions):
         return ""
-    proxy = proxy.strip().removeprefix("tcp://")  # PHP programs need this scheme for an HTTP proxy
+    proxy = proxy.strip()
     return proxy if "://" in proxy else f"http://{proxy}"
 
 

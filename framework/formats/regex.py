@@ -128,13 +128,6 @@ class Regex:
         return parts
 
 
-class LegacyRegex(Regex):
-    """A pattern that only Python's ``re`` accepts. It can backtrack, so the server must not use this class."""
-
-    def __init__(self, compiled: re.Pattern[str]) -> None:
-        self._compiled, self._pattern = compiled, compiled.pattern
-
-
 def _searchable(text: str) -> str:
     """Replace each invalid byte with U+FFFD, which is how Go matches it. Indexes into ``text`` stay valid."""
     return text if text.isascii() else _SURROGATE.sub("\ufffd", text)

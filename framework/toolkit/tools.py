@@ -11,7 +11,6 @@ from typing import Annotated
 
 from ..errors import InvalidRequest
 from ..formats.base64text import decode_input
-from ..leniency import vault_would_reject
 from ..messages import Response
 from ..params import Field, Params
 from ..wire import NUMBER_OR_WORD
@@ -75,8 +74,7 @@ def random_bytes(p: RandomParams) -> Response:
         raise InvalidRequest(f"'bytes' should be less than {MAX_RANDOM_BYTES}")
     warnings = ["no seal/entropy augmentation available, using platform entropy source"] if source == "seal" else []
     if p.drbg not in ("", "auto", "hmacdrbg"):
-        vault_would_reject("drbg must be auto or hmacdrbg")
-        warnings.append(f'drbg "{p.drbg[:64]}" was ignored; Vault only accepts "auto" and "hmacdrbg"')
+        raise InvalidRequest(f'unsupported drbg "{p.drbg[:64]}"; must be "auto" or "hmacdrbg"')
     return Response(data={"random_bytes": _encoder(p.format)(secrets.token_bytes(count))}, warnings=warnings)
 
 

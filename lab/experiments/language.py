@@ -179,9 +179,7 @@ class _Reader:
             return
         for number in _DELAY_WITHOUT_UNIT.findall(line):
             if int(number):
-                self._warnings.append(
-                    f"{line}: {number} has no unit and is interpreted as seconds. Write {number}ms or {number}s"
-                )
+                raise StatementError(f"{number} has no unit. Write {number}ms or {number}s")
         value = line.partition("=")[2].strip()
         if keyword == "nodes":
             self._nodes = parse_node_names(value)

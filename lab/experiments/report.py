@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from math import inf
@@ -24,13 +23,6 @@ from .run_summary import format_measure
 from .waits import explain_waits, follower_lags
 
 Report = dict[str, Any]
-
-_OLD_WORDINGS = {
-    "election": (r" of silence, longer if round trips are long$", ", longer if round-trip times are high"),
-    "seed": (r"^from (\S+) on$", r"starting at \1"),
-    "machine": (r" processors$", " CPUs"),
-}
-"""How 0.1.0 worded a setting, and today's wording. Settings are compared as text, so a rewording needs a row here."""
 
 
 def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]:
@@ -95,8 +87,6 @@ def load(path: Path) -> Report:
     try:
         document = json.loads(decode_file_text(path.read_bytes()))
         settings = dict(document["settings"])
-        for name in settings.keys() & _OLD_WORDINGS.keys():
-            settings[name] = re.sub(*_OLD_WORDINGS[name], settings[name])
         runs = [
             {"measures": {name: _imported(value) for name, value in run["measures"].items()}}
             for run in document["runs"]

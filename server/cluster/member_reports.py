@@ -7,7 +7,7 @@ from collections.abc import Collection
 from contextlib import suppress
 
 from ...framework.records import record_class
-from ...storage.raft.interface import Configuration, Server
+from ...storage.raft.interface import Server
 from ...storage.raft.transport.messages import Greeting
 from .local_node import LocalNode
 from .node import HANDOVER_FIELD
@@ -25,12 +25,6 @@ class _Report:
     disk_id: str
 
 
-def known_disks(configuration: Configuration) -> tuple[int, int]:
-    """Return the index of a configuration, and the number of disk IDs in it."""
-    recorded = sum(bool(server.disk_id) for server in configuration.servers)
-    return configuration.index, recorded + len(configuration.dropped_disks)
-
-
 class MemberReports:
     """Keeps the last report of each member, even while it is unreachable."""
 
@@ -39,7 +33,6 @@ class MemberReports:
         self._reports: dict[str, _Report] = {}
         self._current: set[str] = set()  # connected and unsealed since their last report
         self._greetings: dict[str, Greeting | None] = {}
-        self._known_disks: dict[str, tuple[int, ...]] = {}  # by node; see ``known_disks``
 
     @property
     def sealed(self) -> set[str]:
@@ -65,7 +58,6 @@ class MemberReports:
                 fields = await cluster.fetch_json(server, HELLO, _FETCH_TIMEOUT_SECONDS)
                 key = bytes.fromhex(fields[HANDOVER_FIELD])
                 self._reports[server.id] = _Report(key, fields[SEALED_FIELD], fields[DISK_ID_FIELD])
-                self._known_disks[server.id] = tuple(fields[KNOWN_DISKS_FIELD])
                 responded.add(server.id)
 
         await asyncio.gather(*[fetch_one(server) for server in self._others if server.id in nodes])
@@ -115,13 +107,6 @@ class MemberReports:
             # The last report may be from a disk that has been replaced since.
             if is_due and await self.fetch({server.id}):
                 await cluster.engine.record_disk_id(server, self._disk_id_of(server))
-        await self._repeat_forgotten_disk_ids()
-
-    async def _repeat_forgotten_disk_ids(self) -> None:
-        """Commit the configuration again if a member has stored it under an earlier release, which omits disk IDs."""
-        index, count = known_disks(self._cluster.engine.status.configuration)
-        if any((index, 0) <= known < (index, count) for known in self._known_disks.values()):
-            await self._cluster.engine.repeat_configuration()
 
     def _disk_id_of(self, server: Server) -> str:
         return report.disk_id if (report := self._reports.get(server.id)) else ""

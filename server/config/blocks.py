@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any
@@ -121,9 +120,7 @@ class BlockReader:
                     yield Item(f"{item.key}.{child.key}", child.labels, child.value, child.line)
 
     def read_item(self, item: Item, kind: Kind, values: dict[str, Any], name: str) -> None:
-        """Parse an item into ``values[name]``, or record an error. For directives that a release ignored, an invalid
-        value is only a warning.
-        """
+        """Parse an item into ``values[name]``, or record an error."""
         if item.labels:
             self.add_problem(item.line, f"{item.key} does not accept a label")
             return
@@ -133,14 +130,7 @@ class BlockReader:
         try:
             values[name] = kind.parse(value)
         except ValueError as error:
-            if item.key not in ignored_directives.ONCE_IGNORED:
-                self.add_problem(item.line, f"{item.key}: {error}")
-                return
-            effect = "ignored"
-            if (restrictive := ignored_directives.ONCE_IGNORED[item.key]) is not None:
-                values[name] = kind.parse(restrictive)
-                effect = f"treated as {json.dumps(restrictive)}"
-            self.notices.append(("warn", with_location(self.source, item.line, f"{item.key} is {effect}: {error}")))
+            self.add_problem(item.line, f"{item.key}: {error}")
 
     def report_unknown(
         self,

@@ -10,8 +10,6 @@ from __future__ import annotations
 
 from typing import Final, Literal, TypeAlias
 
-from ...framework.formats.hcl import Value
-
 Level: TypeAlias = Literal["debug", "info", "warn", "error"]
 IgnoredDirectives: TypeAlias = "dict[str, tuple[Level, str]]"
 
@@ -111,17 +109,3 @@ TELEMETRY: Final = _build_table(
         ),
     },
 )
-
-ONCE_IGNORED: Final[dict[str, Value | None]] = {
-    **dict.fromkeys((
-        "cache_static_secrets", "max_json_token", "max_token_header_size", "plugin_file_permissions", "plugin_file_uid",
-        "static_secret_token_capability_refresh_interval", "tls_key_exchange_preferences", "tls_auto_reload",
-        "tls_auto_reload_interval",
-    )),
-    "disable_caching_dynamic_secrets": True,
-    "disable_replication_status_endpoints": True,
-    "enable_unauthenticated_access": [],
-    "static_secret_token_capability_refresh_behavior": "pessimistic",
-}  # fmt: skip
-"""Directives that an earlier release ignored. It started with any value for them, so an invalid one is only a warning.
-If the default is the permissive choice, the restrictive value given here is used instead."""

@@ -6,19 +6,15 @@ converts them to text. Only the network interfaces of this machine are examined.
 
 from __future__ import annotations
 
-import logging
 import socket
 from collections.abc import Callable, Sequence
-from functools import lru_cache
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ...framework.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
-from ...framework.formats.regex import Regex, RegexError, compile_legacy
-
-_log = logging.getLogger(__name__)
+from ...framework.formats.regex import Regex
 
 _ROUTES: Final = Path("/proc/net/route")
 
@@ -234,9 +230,9 @@ def _matches(place: InterfaceAddress, selector: str, pattern: str) -> bool:
     try:
         match selector:
             case "address":
-                return _compile_matcher(pattern)(str(place.ip))
+                return Regex(pattern).matches(str(place.ip))
             case "name":
-                return _compile_matcher(pattern)(place.name)
+                return Regex(pattern).matches(place.name)
             case "network":
                 return _in_networks(
                     place.ip.ip, [ip_network(alternative, strict=False) for alternative in alternatives]
@@ -252,22 +248,6 @@ def _matches(place: InterfaceAddress, selector: str, pattern: str) -> bool:
     except (KeyError, ValueError):
         raise ValueError(f"{pattern[:64]!r} is not a valid value for the selector {selector}") from None
     raise ValueError(f"unknown selector {selector[:64]!r}")
-
-
-@lru_cache(maxsize=32)  # so that the warning is not repeated for every address
-def _compile_matcher(pattern: str) -> Callable[[str], bool]:
-    """Return a function that tests whether a regular expression matches a string. Raises RegexError."""
-    try:
-        return Regex(pattern).matches
-    except RegexError as error:
-        # Earlier releases accepted Python's syntax. Rejecting such a pattern would keep an upgraded server from
-        # starting, and ignoring it could make the server listen on the wrong network. So it keeps its meaning. That is
-        # safe here, because both the pattern and the interface names come from the operator.
-        legacy_pattern = compile_legacy(pattern)
-        if legacy_pattern is None:
-            raise
-        _log.warning("rewrite the regular expression %r in an address template: %s", pattern[:64], error)
-        return lambda text: legacy_pattern.search(text) is not None
 
 
 def _has_flags(place: InterfaceAddress, flags: Sequence[str]) -> bool:

@@ -13,20 +13,20 @@ import orjson
 
 from ...framework.errors import InvalidRequest
 
-_REQUIRED_AT_ADDRESS, _REQUIRED = b" ", b"\t"
+_REQUIRED_AT_ADDRESS, _REQUIRED = "at-address", "always"
 _PROXY_HEADERS = frozenset({"forwarded", "via", "x-forwarded-for", "x-forwarded-proto", "x-real-ip"})
 
 
 class ServerCa(NamedTuple):
     """The PKI mount that issues the listener's certificate, and its chain in PEM. Both are empty for another CA.
 
-    ``port`` is that of the listener, unless it is configured for a proxy. ``marker`` says if hosts must require the CA.
+    ``port`` is that of the listener, unless it is configured for a proxy. ``own_ca`` says if hosts must require the CA.
     """
 
     mount: str = ""
     chain: bytes = b""
     port: str = ""
-    marker: bytes = b""
+    own_ca: str = ""
 
     def for_code(self, address: str, choice: str, headers: Mapping[str, str]) -> ServerCa:
         """Return what a host must expect at ``address``, given the parameter ``ca``. Raises InvalidRequest."""
@@ -39,7 +39,7 @@ class ServerCa(NamedTuple):
             return ServerCa()
         # A reverse proxy may present a public certificate in place of the server's.
         is_direct = str(url.port or 443) == self.port and _PROXY_HEADERS.isdisjoint(map(str.lower, headers))
-        return self._replace(marker=_REQUIRED if choice else _REQUIRED_AT_ADDRESS if is_direct else b"")
+        return self._replace(own_ca=_REQUIRED if choice else _REQUIRED_AT_ADDRESS if is_direct else "")
 
     def fingerprint(self) -> str:
         """Return the SHA-256 hash of the topmost CA's public key (RFC 7469), which a renewal does not change."""
@@ -53,5 +53,5 @@ class ServerCa(NamedTuple):
 
 
 def encode_join_code(name: str, address: str, namespace: str, ca: ServerCa, wrapping_token: str) -> str:
-    payload = orjson.dumps([name, address, namespace, ca.mount, ca.fingerprint(), wrapping_token]) + ca.marker
-    return "caveau1_" + urlsafe_b64encode(payload + zlib.crc32(payload).to_bytes(4)).decode().rstrip("=")
+    payload = orjson.dumps([name, address, namespace, ca.mount, ca.fingerprint(), wrapping_token, ca.own_ca])
+    return "caveau2_" + urlsafe_b64encode(payload + zlib.crc32(payload).to_bytes(4)).decode().rstrip("=")

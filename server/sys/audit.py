@@ -89,11 +89,10 @@ class AuditRoutes(RouteGroup):
             warnings.append(Advice("Delivery over UDP cannot be confirmed: check that the test entry has arrived."))
         paths = {other.entry.options.get("file_path") for other in broker.devices.values()} - {None}
         vault_would_reject("another audit device has the same file_path", when=options.get("file_path") in paths)
-        if entry.file and any(other.entry.file == entry.file for other in broker.devices.values()):
-            warnings.append(
-                "Another audit device writes to the same file, so the two provide no redundancy, and "
-                "each rotates the file by its own settings. Vault rejects this."
-            )
+        if entry.file and any(
+            other.entry.file == entry.file for at, other in broker.devices.items() if at != entry.path
+        ):
+            raise InvalidRequest("file_path already in use")
         if ignored := await broker.enable(self.store, entry):
             warnings.append(f"The audit device ignored these unrecognized options: {', '.join(ignored)[:200]}")
         if req.logical_request.outcome.audit is None:

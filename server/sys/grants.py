@@ -7,17 +7,13 @@ from dataclasses import field
 from typing import Annotated, Any, Final
 
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
-from ...framework.errors import InvalidRequest, NotFound, PermissionDenied, existing
+from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.toolkit.kv_backend import noop_handler
 from ...framework.wire import ANY_CASE
-from ..access.policy.kv_grants import EDITOR, MountGrants, endpoints_of, is_folder
+from ..access.policy.kv_grants import MountGrants, endpoints_of, is_folder
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
-from ..identity.base import policy_fields
-from ..identity.grants.conversion import conversion_problems
-from ..identity.grants.generated_policies import GeneratedPolicy, recognize
 from ..identity.grants.holders import Holder, Holders, authorize_granting, authorize_reading, may_see
-from ..identity.records import display_policies
 from ..mounts.route_groups import RouteGroup
 
 _KINDS: Final = ("entity", "group")
@@ -33,11 +29,8 @@ class HolderParams(Params):
     name: Annotated[str, Field("Name of the entity or group; not case-sensitive.", ANY_CASE, path=True)] = ""
 
 
-class ConvertParams(HolderParams):
+class GrantsParams(HolderParams):
     dry_run: Annotated[bool, Field("Return the result and its warnings, but change nothing.")] = False
-
-
-class GrantsParams(ConvertParams):
     grants: Annotated[dict[str, Any], Field(
         "The level (reader, editor or writer) for each literal path, such as secret/team/ for a folder or "
         "secret/team/wifi for a secret."
@@ -134,46 +127,6 @@ class GrantRoutes(RouteGroup):
             await authorize_granting(req, holder)
             await self.holders.set_grants(req, holder, ())
 
-    @read(*(f"grants/generated-policies/{holder}" for holder in _HOLDER_PATHS), node="any", **_ROUTE_OPTIONS)
-    async def read_generated_policies(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
-        """Show the policies of an entity or group that the UI of earlier releases generated to share secrets.
-
-        A policy with flags (wildcard, extra_rules, expires or invalid_path) does not have the effect of the grant that
-        it was meant to be, and cannot be converted. Policies that the caller may not read are left out.
-
-        wildcard means that the name contains *, + or a template. extra_rules means that the policy was edited, or that
-        the name contains a quote or backslash. invalid_path means that the path is too long for a grant, or invalid.
-        """
-        generated = await self._generated_policies(req, await self._requested_holder(req, p))
-        return {"policies": {name: _describe(policy) for name, policy in generated.items()}}
-
-    @update(*(f"grants/convert/{holder}" for holder in _HOLDER_PATHS), **_ROUTE_OPTIONS)
-    async def convert_generated_policies(self, req: CoreRequest, p: ConvertParams) -> Response:
-        """Replace the generated policies of an entity or group with grants. The policies are detached, not deleted.
-
-        This requires the same capabilities as replacing all grants, and read on the policies.
-
-        A policy is skipped if another policy or a grant overlaps it so that a user would gain or lose access.
-        """
-        holder = await self._requested_holder(req, p)
-        await authorize_granting(req, holder)
-        generated = await self._generated_policies(req, holder)
-        problems = await conversion_problems(self.holders, req, holder, generated)
-        warnings = [f"The policy {name} was not converted{problem}." for name, problem in problems.items()]
-        converted = {name: policy.grant for name, policy in generated.items() if name not in problems}
-        grants = {*holder.record.grants, *converted.values()}
-        if converted:
-            remaining = [name for name in display_policies(holder.record) if name.lower() not in converted]
-            await Subrequests(req).send("update", holder.path, {"policies": remaining}, noop_handler)
-            fields = policy_fields(remaining)
-            warnings += await self.holders.set_grants(req, holder, grants, dry_run=p.dry_run, **fields)
-            if any(grant.level == EDITOR for grant in converted.values()):
-                warnings.append(
-                    "Unlike the policy, an editor grant also allows renaming and permanently deleting secrets."
-                )
-        data = {"converted": list(converted), "grants": self.holders.levels_by_path(grants)}
-        return Response(data, warnings=warnings)
-
     async def _requested_holder(self, req: CoreRequest, p: HolderParams) -> Holder:
         """Return the entity or group that the request names. Raises NotFound if it does not exist."""
         return await self.holders.find(req, _holder_kind(req), p.id, p.name)
@@ -190,23 +143,7 @@ class GrantRoutes(RouteGroup):
         warnings = await self.holders.set_grants(req, holder, grants, dry_run=p.dry_run)
         return Response({"grants": self.holders.levels_by_path(grants)}, warnings=warnings)
 
-    async def _generated_policies(self, req: CoreRequest, holder: Holder) -> dict[str, GeneratedPolicy]:
-        """Return the holder's policies that the UI of earlier releases generated and that the caller may read, by
-        name."""
-        generated = {}
-        for name in holder.record.policies:
-            stored = await self.holders.policy(req, name)
-            if stored is not None and (policy := recognize(stored, self.holders.router)) is not None:
-                with suppress(PermissionDenied):
-                    await Subrequests(req).send("read", f"sys/policies/acl/{name}", handler=noop_handler)
-                    generated[name] = policy
-        return generated
-
 
 def _holder_kind(req: CoreRequest) -> str:
     """Return whether the request path refers to an ``entity`` or a ``group``, as that word."""
     return next(segment for segment in req.path.split("/") if segment in _KINDS)
-
-
-def _describe(policy: GeneratedPolicy) -> dict[str, Any]:
-    return {"path": policy.full_path, "level": policy.grant.level, "flags": list(policy.flags)}

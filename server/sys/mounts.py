@@ -170,9 +170,7 @@ class MountRoutes(RouteGroup):
         vault_would_reject("only the KV engine has the option version", when=has_version)
         mount = await self.mounts.enable(root_view(req), entry)
         if registered is None and not _has_version(mount, version):
-            ignored = f'plugin_version "{version[:64]}" was ignored: the built-in {type_} has version {mount.version}'
-            vault_would_reject("plugin_version is not a version of the built-in plugin")
-            return Response(warnings=[f"{ignored}. Vault rejects this request."])
+            raise InvalidRequest(f'the built-in {type_} has version {mount.version}, and not "{version[:64]}"')
         return None
 
     @delete("mounts/{path:some}", in_namespaces=True)

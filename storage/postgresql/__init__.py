@@ -5,9 +5,3 @@
 ``shared_store``: ``coordinator`` follows the leader and competes for the lease, using the rows that ``cluster_rows``
 defines, and ``lease_writer`` commits under that lease.
 """
-
-from ...framework.host.optional_packages import extra
-
-with extra("postgresql", 'storage "postgresql"'):
-    import asyncpg  # noqa: F401 - the modules of this package import it without a check
-    import sqlalchemy  # noqa: F401

@@ -362,10 +362,6 @@ class Driver:
     async def record_disk_id(self, member: Server, disk_id: str) -> None:
         await self._change_configuration(membership.record_disk_id(member, disk_id))
 
-    async def repeat_configuration(self) -> None:
-        """Commit the configuration again, for a member that has stored only a part of it."""
-        await self._change_configuration(membership.repeat)
-
     async def promote(self, node_id: str) -> None:
         """Make a learner a voter, once it has caught up and has just responded. This waits a few seconds, because
         scripts promote a node that has just joined."""

@@ -115,7 +115,7 @@ export class Server {
       return await work();
     } finally {
       this.#faults -= 1;
-      // Servers of earlier releases do not count the requests.
+      // A test may have mocked fetch.
       const { faults } = await this.request("GET", "sys/dev/fail").catch(() => ({ faults: [] }));
       await this.request("POST", "sys/dev/fail", outer);
       if (faults.at(-1)?.triggered === 0) {
@@ -140,7 +140,7 @@ export class Server {
     process.stderr.write(`${WARNING_NAME}: ${message}\n`);
   };
 
-  // Servers of earlier releases lack the endpoint, and a test may have mocked fetch.
+  // A test may have mocked fetch.
   vaultWarnings = async () => {
     const response = await this.#send("POST", "sys/dev/vault-warnings", {}).catch(() => null);
     return Array.isArray(response?.warnings) ? response.warnings : [];

@@ -35,7 +35,6 @@ EXERCISED = (
     r"update identity/mfa/self/passkeys/(challenge|options|add|remove|require)",
     r"update identity/oidc/provider/{name}/(authorize|token)",
     r"(update|patch|delete) sys/grants/(entity|group)/id/{id}",
-    r"update sys/grants/convert/(entity|group)/id/{id}",
     r"update sys/(move|copy|remount|mfa/validate|deletions/{id}/restore|mounts/{path}/tune)",
     r"(update|delete) sys/config/address",
     r"delete sys/(auth|mounts)/{path}",
@@ -49,7 +48,7 @@ EXEMPT = {
     ),
     "Is another spelling of a route that the model exercises.": (
         r".* identity/(alias|persona).*",
-        r".* (identity|sys/grants|sys/grants/convert)/(entity|group)/name/{name}",
+        r".* (identity|sys/grants)/(entity|group)/name/{name}",
         r"update identity/entity",
         r"update auth/token/renew(-accessor)?",
     ),

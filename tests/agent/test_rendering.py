@@ -496,7 +496,7 @@ def test_a_template_with_only_the_ca_does_not_cause_a_new_certificate(caveau, ho
 
 
 @pytest.mark.parametrize("capabilities", ['"update"', '"read", "update"'])
-def test_an_empty_argument_writes_to_a_path_that_cannot_be_read(caveau, home, capabilities):
+def test_an_empty_argument_writes(caveau, home, capabilities):
     caveau.write("sys/policies/acl/app", {"policy": f'path "sys/tools/random" {{ capabilities = [{capabilities}] }}'})
     sources = start_sources(caveau, home)
     sources.set_token(caveau.write("auth/token/create", {"policies": ["app"]})["auth"]["client_token"])
@@ -506,7 +506,7 @@ def test_an_empty_argument_writes_to_a_path_that_cannot_be_read(caveau, home, ca
     assert secret("sys/tools/random", "") is first
 
 
-def test_an_empty_argument_still_reads_and_never_erases_a_secret(caveau, home):
+def test_an_empty_argument_never_erases_a_secret(caveau, home):
     caveau.seed({"secret/app": {"password": "kept"}})
     caveau.write("sys/policies/acl/app", {"policy": 'path "secret/data/app" { capabilities = ["update"] }'})
     sources = start_sources(caveau, home)
@@ -514,7 +514,7 @@ def test_an_empty_argument_still_reads_and_never_erases_a_secret(caveau, home):
     with pytest.raises(APIError, match="no data provided"):
         sources.functions(set())["secret"]("secret/app", "")
     sources.set_token(caveau.token)
-    assert sources.functions(set())["secret"]("secret/app", "").fields["Data"]["data"] == {"password": "kept"}
+    assert sources.functions(set())["secret"]("secret/app").fields["Data"]["data"] == {"password": "kept"}
 
 
 @pytest.mark.parametrize("command", ['""', '" "', '[""]', "[]"])

@@ -83,7 +83,7 @@ def test_the_rendered_file_has_the_same_bytes_as_with_vault(caveau_server, tmp_p
 
 
 @pytest.mark.parametrize(("source", "message"), [
-    ('{{ regexMatch "(?!a)[[:letter:]]" "b" }}', "no lookaround or backreferences"),
+    ('{{ regexMatch "(?!a)b" "b" }}', "no lookaround or backreferences"),
     ('{{ base64Decode "Pz8-Pz8-Pz8-Pz8-" }}', "not base64"),  # Python would skip the dashes and decode the rest
     ('{{ parseYAML "!!int x" }}', "not YAML"),
     ('{{ parseYAML "[a]: 1" }}', "not YAML"),
@@ -92,16 +92,3 @@ def test_the_rendered_file_has_the_same_bytes_as_with_vault(caveau_server, tmp_p
 def test_invalid_values_fail_instead_of_rendering_something_else(source, message):
     with pytest.raises(TemplateError, match=message):
         Template(source).render(FUNCTIONS)
-
-
-@pytest.mark.parametrize(("source", "expected"), [
-    ('{{ "a$b$" | regexReplaceAll "(?<=a)([$])" "<$1>" }}', "a<$>b$"),
-    (r'{{ regexMatch `(a)\1$` "aa" }} {{ regexMatch `(a)\1$` "aa\n" }}', "true false"),
-    ('{{ regexReplaceAll `(?<=user=)[[:alpha:]]+` "app" "user=admin port=1" }}', "user=app port=1"),
-    ('{{ regexReplaceAll `(?!b)[[:^alpha:]]` "_" "ab1é" }}', "ab__"),
-    ('{{ regexReplaceAll `(?!b)[^[:digit:]$-]` "_" "ab1$-" }}', "_b1$-"),
-    ('{{ regexReplaceAll `(?!b)[[:digit:]-z]` "_" "a1-z" }}', "a___"),
-    ('{{ regexReplaceAll `(?!b)[:alpha:]` "_" "a:z" }}', "__z"),  # not a POSIX class without the outer brackets
-])  # fmt: skip
-def test_patterns_that_only_earlier_releases_accepted_still_render(source, expected):
-    assert Template(source).render(FUNCTIONS) == expected

@@ -31,7 +31,6 @@ ARGUMENTS = {
     "run": "-secret=secret/app -- true",
     "export": "exported",
     "grant add": "-user=mia secret/app",
-    "grant convert": "-user=mia",
     "grant remove": "-user=mia secret/app",
     "kv destroy": "-versions=1 secret/app",
     "kv undelete": "-versions=1 secret/app",

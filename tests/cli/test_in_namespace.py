@@ -79,14 +79,13 @@ user accept {link} < first => -namespace=team/
 user reset-password -ask-password ann < second => Success
 grant add -user=ann shop/a/ => shop/a/
 grant list => shop/a/ .*ann
-grant convert -user=ann -dry-run => shop/a/ +reader
 who-can shop/data/db => ann
 grant remove -user=ann shop/a/ => No grants
-machine add nas -read=shop/db => caveau1_
+machine add nas -read=shop/db => caveau2_
 machine list => nas .*shop/db
 machine show nas => machine-nas
 machine tune nas -notify=false => Tuned
-machine new-code nas -revoke => caveau1_
+machine new-code nas -revoke => caveau2_
 machine remove nas => Removed nas
 auth enable -path=pods kubernetes => Enabled
 machine add web -mount=pods -service-account=shop/web -read=shop/db => SecretStore

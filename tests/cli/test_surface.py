@@ -44,7 +44,7 @@ CAVEAU_ONLY_COMMANDS = {
     "policy test", "run", "search", "secrets restore", "setup", "version", "who-can", "write-client",
     "exec", "operator lockdown", "operator repair",
     "link-vault", "operator verify",
-    "grant add", "grant convert", "grant list", "grant remove",
+    "grant add", "grant list", "grant remove",
     "machine add", "machine join", "machine list", "machine new-code", "machine remove", "machine show",
     "machine manifests", "machine tune",
     "sync",

@@ -700,24 +700,6 @@ def test_user_lifecycle(chromium, accessible, server, client):
         user_client.adapter.close()
 
 
-def test_an_invitation_of_an_earlier_release_shows_the_real_account(chromium, server, client):
-    client.sys.enable_auth_method("userpass", path="earlier")
-    client.write_data("identity/user", data={"name": "mallory", "password": "first", "mount": "earlier"})
-    content = {"mount": "earlier/", "name": "mallory", "namespace": "", "password": "first"}
-    token = client.sys.wrap(content)["wrap_info"]["token"]
-    log_out(chromium, server)
-    chromium.run("location.hash = arguments[0]", f"#/invited/ann/{token}/0")
-    chromium.click("Open invitation")
-    chromium.wait_for_text("Choose a password that only you know.")
-    assert chromium.run("return document.querySelector('input[readonly]').value") == "mallory"
-    chromium.fill("Password", "the second password")
-    chromium.click("Log in")
-    chromium.wait_for_text("Secrets")
-    assert client.auth.userpass.login("mallory", "the second password", False, "earlier")["auth"]["client_token"]
-    client.sys.disable_auth_method("earlier")
-    client.delete("identity/entity/name/mallory")
-
-
 def test_policy_tester_suggests_the_kv_v2_data_path(chromium, server, client):
     client.sys.enable_secrets_engine("kv", path="tested", options={"version": "2"})
     client.sys.create_or_update_policy("tested", 'path "tested/data/app" { capabilities = ["read"] }')

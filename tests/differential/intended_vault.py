@@ -329,7 +329,7 @@ VAULT = (
     ),
     Intended(
         "Caveau returns a warning for `prehashed=true` with an Ed25519 key, and for an invalid "
-        "`kubernetes_ca_cert`. Vault rejects both requests. Caveau accepts them because its earlier releases did.",
+        "`kubernetes_ca_cert`. Vault rejects both requests. Caveau accepts them because OpenBao does.",
         request=r'POST (\$transit/sign/ed .*"prehashed": true|auth/k8s-\$n/config .*"kubernetes_ca_cert": "x").*',
         aspect=_ANY,
     ),

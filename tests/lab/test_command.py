@@ -12,7 +12,6 @@ import sys
 import pytest
 from caveau.cli.main import main
 from caveau.tests.cli.stub import StubResponse, serving
-from caveau.tests.support import released
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import until
 
@@ -156,30 +155,6 @@ def test_files_with_windows_encodings(capsys, tmp_path):
         assert json.loads(report.read_text(encoding))["title"] == "A node in Zürich"
         assert main(["lab", "-compare", str(report), str(report)]) == 0
         assert "median of" in capsys.readouterr().out
-
-
-@pytest.mark.slow
-def test_the_wording_of_an_earlier_release_is_not_a_changed_setting(capsys, tmp_path):
-    experiment, old, new = tmp_path / "a.txt", tmp_path / "old.json", tmp_path / "new.json"
-    experiment.write_text("at 100ms: end")
-    arguments = ["lab", "-seed=1", "-format=json", str(experiment)]
-    release = released.unpack(tmp_path / "release", "c20ecf6a")
-    old_report = json.loads(
-        subprocess.run([*release, *arguments], cwd=tmp_path, capture_output=True, check=True).stdout
-    )
-
-    def changed_settings(cpus):
-        assert main(arguments) == 0
-        new_report = json.loads(capsys.readouterr().out)
-        for file, report, machine in ((old, old_report, "2 processors"), (new, new_report, f"{cpus} CPUs")):
-            report["settings"]["machine"] = f"Linux, {machine}"  # only real runs record it
-            file.write_text(json.dumps(report))
-        assert main(["lab", "-compare", str(old), str(new)]) == 0
-        return {line.split()[0] for line in capsys.readouterr().out.splitlines() if "  ->  " in line}
-
-    assert changed_settings(2) == {"version"}
-    experiment.write_text("election = 800ms to 1600ms\nat 100ms: end")
-    assert changed_settings(4) == {"version", "election", "machine"}
 
 
 def test_a_range_of_election_timeouts_needs_caveaus_own_nodes(capsys, tmp_path):

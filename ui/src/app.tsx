@@ -13,7 +13,7 @@ import type { SealStatus } from "./dashboard/seal-status";
 import { UnsealPage } from "./dashboard/unseal";
 import { AuthorizePage } from "./login/authorize-page";
 import { INVITATION_ROUTE } from "./login/invitation";
-import { InvitationPage, LegacyInvitationPage } from "./login/invitation-page";
+import { InvitationPage } from "./login/invitation-page";
 import { LoginPage } from "./login/login";
 import type { PendingMfaLogin } from "./login/login-response";
 import { LogoutPage } from "./login/logout-page";
@@ -27,7 +27,7 @@ import { TRUST_ROUTE } from "./pki/trust-instructions";
 import { TrustCaPage } from "./pki/trust-page";
 import { hasUnsavedInput, navigate, useRoute } from "./router";
 import { session } from "./session";
-import { LEGACY_INVITATION_ROUTE, OPEN_LINK_ROUTE } from "./share/one-time-link";
+import { OPEN_LINK_ROUTE } from "./share/one-time-link";
 import { OpenLinkPage } from "./share/open-link-page";
 import { warnings } from "./warnings";
 
@@ -90,7 +90,6 @@ export function App(): JSX.Element {
     return <UnsealPage status={sealStatus.value} error={sealStatus.error} reload={sealStatus.reload} />;
   if (page === OPEN_LINK_ROUTE) return <OpenLinkPage key={path} path={path} />;
   if (page === INVITATION_ROUTE) return <InvitationPage key={path} path={path} />;
-  if (page === LEGACY_INVITATION_ROUTE) return <LegacyInvitationPage key={path} path={path} />;
   const logoutRequest = currentProviderRequest("logout");
   if (logoutRequest) return <LogoutPage request={logoutRequest} />;
   const authorizationRequest = currentProviderRequest("authorize");

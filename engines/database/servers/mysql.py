@@ -13,9 +13,10 @@ from functools import partial
 from typing import Annotated, Any, NoReturn
 from urllib.parse import parse_qsl
 
+import pymysql
+
 from ....framework import Field
 from ....framework.errors import InvalidRequest
-from ....framework.host.optional_packages import extra
 from ....framework.messages import Advice
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import parse_duration
@@ -24,9 +25,6 @@ from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused
 from .blocking import BlockingServer
 from .root_user import RootSettings
 from .statements import MYSQL, decode_statements, fill_placeholders, placeholder_values, redact_secret, sql_quote
-
-with extra("mysql", "the database plugin for MySQL"):
-    import pymysql
 
 _log = logging.getLogger(__name__)
 

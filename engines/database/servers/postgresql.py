@@ -11,9 +11,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated, Any
 
+import asyncpg
+
 from ....framework import Field
+from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Connection, Url, is_login_rejected
 from ....framework.errors import InvalidRequest
-from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.tls.trust import read_certificates
 from ....framework.wire import parse_duration
@@ -24,11 +26,6 @@ from .postgresql_passwords import accepts_hash, scram_hash
 from .postgresql_revocation import SAFE_SEARCH_PATH, LockTimeout, Revocation, limits_lock_wait
 from .root_user import RootSettings, RootUser, change_password
 from .statements import decode_statements, fill_placeholders, placeholder_values, redact_secret
-
-with extra("postgresql", "the database plugin for PostgreSQL"):
-    import asyncpg
-
-    from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Connection, Url, is_login_rejected
 
 _DRIVER_ERRORS = (asyncpg.PostgresError, asyncpg.InterfaceError, OSError, TimeoutError)
 _REJECTION_ERRORS = (

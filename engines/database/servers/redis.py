@@ -9,23 +9,21 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from typing import Annotated, Any, Literal
 
+from redis.asyncio import Connection, SSLConnection
+from redis.asyncio.retry import Retry
+from redis.backoff import NoBackoff
+from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
+from redis.exceptions import ConnectionError as ConnectionFailed
+
 from ....framework import Field, Params
 from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import strip_file_text
 from ....framework.formats.jsontext import loads
-from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused
 from .addresses import check_address, parse_host_port
 from .root_user import Password, RootUser
-
-with extra("redis", "the database plugin for Redis"):
-    from redis.asyncio import Connection, SSLConnection
-    from redis.asyncio.retry import Retry
-    from redis.backoff import NoBackoff
-    from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
-    from redis.exceptions import ConnectionError as ConnectionFailed
 
 _CONNECT_TIMEOUT_SECONDS, _RESPONSE_TIMEOUT_SECONDS = 5, 20
 _DRIVER_ERRORS = (RedisError, OSError, ValueError)  # ValueError: the host name is invalid.

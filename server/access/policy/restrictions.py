@@ -42,8 +42,3 @@ def matched_part(pattern: str, path: str) -> str | None:
     if not path.endswith("/"):
         return None if parts else EVERYTHING
     return "/".join(parts) if parts else _FOLDER_ITSELF  # a rule for "a" applies to listing "a/"
-
-
-def matches_listing(part: str | None) -> bool:
-    """Return whether a rule for which ``matched_part`` returns ``part`` can apply to the listing of that folder."""
-    return part in (EVERYTHING, UNKNOWN, _FOLDER_ITSELF, "", "+")  # a + also matches an empty segment

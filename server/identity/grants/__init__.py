@@ -1,4 +1,4 @@
-"""KV grants: changing them, moving them with their secrets, and creating them from policies of the 0.1.0 UI.
+"""KV grants: changing them, and moving them with their secrets.
 
 ``server/access/policy/kv_grants.py`` enforces them, and ``server/sys/grants.py`` has their routes.
 """

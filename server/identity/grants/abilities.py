@@ -8,7 +8,6 @@ from typing import Final, NamedTuple
 from ...access.policy import ACL
 from ...access.policy.kv_grants import Endpoints, is_folder
 from ...access.policy.merged_rule import MergedRule
-from .generated_policies import GENERATED_OPERATIONS
 
 _NAME_ENDPOINTS: Final = ("", "metadata/")  # which list names in KV version 1 and 2
 
@@ -29,11 +28,6 @@ class Ability(NamedTuple):
     @property
     def is_listing(self) -> bool:
         return self.op in ("list", "scan")
-
-    @property
-    def is_generated(self) -> bool:
-        """Whether generated policies have a rule for it."""
-        return self.op in GENERATED_OPERATIONS.get(self.endpoint, ())
 
     def conditions(self, acl: ACL, point: str, name: str) -> Conditions | None:
         """Return the conditions under which ``acl`` gives this ability for a secret or folder, or None if it does not.

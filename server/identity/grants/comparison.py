@@ -1,4 +1,4 @@
-"""Compares what the users of a grant can do before and after a move, a remount, a KV upgrade or a conversion.
+"""Compares what the users of a grant can do before and after a move, a remount or a KV upgrade.
 
 Both states are evaluated by the ACL that authorizes requests, for each token that a user can have, on sample names
 that stand for all secrets at the path. The grants of different holders only add up, so each holder is compared alone.
@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.policy import ACL, Policy
-from ...access.policy.kv_grants import GrantsACL, MountGrants, endpoints_of, is_folder, parent_folders
-from ...access.policy.restrictions import denies, matched_part, matches_listing, restricts
+from ...access.policy.kv_grants import GrantsACL, MountGrants, endpoints_of, is_folder
+from ...access.policy.restrictions import denies, matched_part, restricts
 from ...access.policy.samples import OTHER, relative_to, rule_segments, sample_names
 from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
@@ -23,7 +23,6 @@ from ...mounts.mounts import Mount, Router
 from ..records import Entity, Group, Profile
 from .abilities import Ability, Conditions, abilities_of, is_within
 from .audience import TokenPolicies, with_placeholders
-from .generated_policies import intended_policy
 from .holders import Holder, Holders
 
 _MAX_STEPS: Final = 500_000  # for one request; a step matches one rule, or compares one ability
@@ -49,31 +48,24 @@ class Place(NamedTuple):
 class Transition(NamedTuple):
     """A change that takes secrets and grants from ``old`` to ``new``.
 
-    What policies and the ``standing`` grants already allow at the new path is no gain. ``detached`` are the policies
-    that a conversion takes from the holder. ``concerns`` selects the old sample names that matter.
+    What policies and the ``standing`` grants already allow at the new path is no gain. ``concerns`` selects the
+    old sample names that matter.
     """
 
     old: Place
     new: Place
     standing: MountGrants
-    detached: frozenset[str] = frozenset()
     concerns: Callable[[str], bool] = lambda name: True
 
     def rule_filter(self) -> Callable[[str], bool]:
         """Return a function that tells whether a rule with a given path can affect the comparison."""
         paths = {*self.old.api_paths(), *self.new.api_paths()}
-        parents = parent_folders(self.old.path) if self.detached else []  # which a generated policy lists
-        listings = [path for parent in parents for path in self.old._replace(path=parent).api_paths()]
-        return lambda pattern: (
-            any(matched_part(pattern, path) is not None for path in paths)
-            or any(matches_listing(matched_part(pattern, path)) for path in listings)
-        )
+        return lambda pattern: any(matched_part(pattern, path) is not None for path in paths)
 
 
 class Difference(NamedTuple):
-    """Access to the sample ``name`` that is gained or lost. ``policy`` is the likely cause, or empty if none is."""
+    """Access to the sample ``name`` that is gained. ``policy`` is the likely cause, or empty if none is."""
 
-    is_gain: bool
     name: str
     policy: str
 
@@ -98,9 +90,9 @@ class Comparison:
         self._token_policies: dict[tuple[str, ...], TokenPolicies] = {}
 
     async def difference(self, holder: Holder, change: Transition) -> Difference | None:
-        """Return access that a user of the holder's grants gains, or loses in a conversion. Raises TooComplex."""
+        """Return access that a user of the holder's grants gains. Raises TooComplex."""
         await self._load_policies()
-        if not change.detached and not await self._has_restriction(change):
+        if not await self._has_restriction(change):
             return None  # A grant allows the same at any path, unless a rule restricts it.
         is_relevant = change.rule_filter()
         policies = await self._narrowed(self._policies.values(), is_relevant)
@@ -110,7 +102,7 @@ class Comparison:
             own = await self._narrowed(filled, _member_filter(member, is_relevant))
             sources: tuple[Entity | Group, ...] = (member.entity, *member.groups)
             kept = {name for source in sources if source.id != holder.record.id for name in source.policies}
-            kept = (kept | ({*holder.record.policies} - change.detached)) & own.keys()
+            kept = (kept | {*holder.record.policies}) & own.keys()
             key = frozenset(kept), *(tuple(_patterns(policy, member)) for policy in own.values()), *own
             if key not in results:  # Most members of a group have the same rules.
                 results[key] = [result async for result in self._compare_tokens(change, member, own, kept)]
@@ -134,7 +126,7 @@ class Comparison:
         for name in () if self._policies else await self.holders.policy_names(self._req):
             await self._yielder.maybe_yield()
             if (stored := await self.holders.policy(self._req, name)) is not None:
-                policy = self._policies[name] = intended_policy(stored, self.holders.router)
+                policy = self._policies[name] = stored.policy
                 self._restrictions += (rule.path for rule in policy.rules if restricts(rule))
 
     async def _has_restriction(self, change: Transition) -> bool:
@@ -184,45 +176,41 @@ class Comparison:
         """Yield each difference with the policies that a token needs for it, in addition to the ``kept`` ones."""
         for added in _additions(policies, kept):
             await self._spend()
-            after = [policies[name] for name in sorted(kept | added)]
-            before = after + [policies[name] for name in sorted((change.detached & policies.keys()) - kept - added)]
-            rules = [rule for policy in before for rule in policy.rules]
-            if not change.detached and not any(map(restricts, rules)):
+            attached = [policies[name] for name in sorted(kept | added)]
+            rules = [rule for policy in attached for rule in policy.rules]
+            if not any(map(restricts, rules)):
                 continue
             # Access must not grow later either, when a rule expires.
             now = self.holders.clock.time()
-            expirations = {policy.expiration for policy in before} | {rule.expiration for rule in rules}
+            expirations = {policy.expiration for policy in attached} | {rule.expiration for rule in rules}
             for time in sorted({now, *(max(now, expiration or now) for expiration in expirations)}):
                 await self._spend(len(rules))
-                if difference := await self._compare_token(change, member, before, after, time):
+                if difference := await self._compare_token(change, member, attached, time):
                     yield added, difference
                     break
 
     async def _compare_token(
-        self, change: Transition, member: Profile, before: Sequence[Policy], after: Sequence[Policy], time: float
+        self, change: Transition, member: Profile, attached: Sequence[Policy], time: float
     ) -> Difference | None:
-        """Compare the access of one token, which has the policies ``before`` and then ``after``."""
-        acls = await asyncio.to_thread(lambda: [ACL(policies, member, now=time) for policies in (before, after)])
-        access = _Access(change, *acls)
-        patterns = [pattern for policy in before for pattern in _patterns(policy, member)]
+        """Compare the access of one token, which has the ``attached`` policies."""
+        access = _Access(change, await asyncio.to_thread(ACL, attached, member, now=time))
+        patterns = [pattern for policy in attached for pattern in _patterns(policy, member)]
         for old, new, abilities in _samples(change, patterns):
             await self._spend(len(abilities))
             for ability in abilities if change.concerns(old) else ():
-                is_gain = access.gains(ability, old, new)
-                if is_gain or (change.detached and access.loses(ability, old)):
-                    return Difference(is_gain, old, _likely_cause(change.old._replace(path=old), after, member))
+                if access.gains(ability, old, new):
+                    return Difference(old, _likely_cause(change.old._replace(path=old), attached, member))
         return None
 
 
 class _Access:
     """The access of one token before and after a transition."""
 
-    def __init__(self, change: Transition, before: ACL, after: ACL) -> None:
+    def __init__(self, change: Transition, policies: ACL) -> None:
         self._old, self._new = change.old, change.new
-        self._before, self._after = change.old.acl(before), change.new.acl(after)
-        self._standing = change.new._replace(grants=change.standing).acl(before)
-        abilities = abilities_of(endpoints_of(change.old.mount))
-        self._previous = [ability for ability in abilities if ability.is_generated or not change.detached]
+        self._before, self._after = change.old.acl(policies), change.new.acl(policies)
+        self._standing = change.new._replace(grants=change.standing).acl(policies)
+        self._previous = abilities_of(endpoints_of(change.old.mount))
 
     def gains(self, ability: Ability, old: str, new: str) -> bool:
         after = ability.conditions(self._after, self._new.mount.point, new)
@@ -230,22 +218,13 @@ class _Access:
             return False
         if ability in self._previous or not (ability.is_listing or self._new.grants.level(new) in ability.levels):
             return not is_within(after, self._had(ability, old))
-        # Grants cover more endpoints than generated policies do, and KV version 2 has more than version 1.
+        # KV version 2 has more endpoints than version 1.
         # The allowed parameters of a rule are meant for writes, and say nothing about reading another endpoint.
         for equivalent in ability.equivalents(self._previous):
             had = self._had(equivalent, old)
             if had is None or any(ability.op != "read" or setting != "allowed" for setting, _ in had - after):
                 return True
         return False
-
-    def loses(self, ability: Ability, name: str) -> bool:
-        """Return whether a conversion loses access to a secret's data, or something that the new grant should allow.
-
-        Other losses are intended: a generated policy for a subfolder left some endpoints to the one for its parent.
-        """
-        is_expected = ability.endpoint in ("", "data/") or self._new.grants.level(name) in ability.levels
-        had = self._had(ability, name) if is_expected and not ability.is_listing else None
-        return had is not None and not is_within(had, ability.conditions(self._after, self._new.mount.point, name))
 
     def _had(self, ability: Ability, name: str) -> Conditions | None:
         return ability.conditions(self._before, self._old.mount.point, name)
@@ -270,9 +249,6 @@ def _samples(change: Transition, patterns: Sequence[str]) -> Iterator[tuple[str,
     old, new = change.old, change.new
     abilities = abilities_of(endpoints_of(new.mount))
     listings = [ability for ability in abilities if ability.is_listing]
-    for parent in parent_folders(old.path) if change.detached else ():
-        for name in (parent + OTHER, f"{parent}{OTHER}/"):
-            yield name, name, listings
     if not is_folder(old.path):
         yield old.path, new.path, [ability for ability in abilities if not ability.is_listing]
         return

@@ -206,11 +206,11 @@ class Holders:
         return list(result.values())
 
     async def set_grants(
-        self, req: CoreRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False, **other_fields: Any
+        self, req: CoreRequest, holder: Holder, grants: Iterable[KvGrant], *, dry_run: bool = False
     ) -> list[str]:
         """Replace the grants of a holder, and return warnings about the effect. Raises InvalidRequest.
 
-        ``other_fields`` are changed in the same record. The caller must have been authorized.
+        The caller must have been authorized.
         """
         new = tuple(sorted(grants, key=lambda grant: (grant.mount, grant.path)))
         if len(new) > MAX_GRANTS:
@@ -224,11 +224,9 @@ class Holders:
             for path in sorted({path for path, _ in before.levels.items() ^ after.levels.items()}):
                 await yielder.maybe_yield()
                 if len(warnings) < _MAX_WARNINGS or reduces_access(before.level(path), after.level(path)):
-                    warnings += await self._change_warnings(
-                        req, holder, mount, path, before, after, detaches=bool(other_fields)
-                    )
-        if not dry_run and (new != old or other_fields):
-            await self._save(req, holder, grants=new, **other_fields)
+                    warnings += await self._change_warnings(req, holder, mount, path, before, after)
+        if not dry_run and new != old:
+            await self._save(req, holder, grants=new)
         return warnings
 
     async def _change_warnings(
@@ -239,8 +237,6 @@ class Holders:
         path: str,
         before: MountGrants,
         after: MountGrants,
-        *,
-        detaches: bool,
     ) -> list[str]:
         """Describe the effects of a changed grant that the caller may not expect."""
         full_path, old, new = mount.point + path, before.level(path), after.level(path)
@@ -253,8 +249,7 @@ class Holders:
         assert isinstance(engine, KvBackend)
         if not is_folder(path) and await engine.children(PrefixView(root_view(req), mount.prefix), path + "/", "", 1):
             warnings.append(f"{full_path} names a single secret. To share the folder, use {full_path}/.")
-        if not detaches:
-            warnings += await self._other_access_warnings(req, holder, mount, path, new)
+        warnings += await self._other_access_warnings(req, holder, mount, path, new)
         return warnings
 
     async def _other_access_warnings(

@@ -88,17 +88,7 @@ class ProviderTokens:
 
     async def code_source(self, req: CoreRequest, code: Code) -> TokenEntry | None:
         """Return the token that stands for the login behind a code, or None if that has expired or was revoked."""
-        tokens = self._tokens
-        if code.source:
-            return await tokens.lookup(root_view(req), code.source)
-        # A release before 0.3.0 issued this code, at most five minutes ago. It may name its session, but has no
-        # generation,
-        # so it is valid only for a user whose access tokens have never been revoked.
-        if code.session and not await tokens.trees.unless_revoked(
-            root_view(req), await tokens.by_key(root_view(req), code.session)
-        ):
-            return None
-        return TokenEntry(meta={"entity_id": code.entity_id})
+        return await self._tokens.lookup(root_view(req), code.source)
 
     async def access_token(
         self,

@@ -21,9 +21,8 @@ Values = Mapping[str, Mapping[str, Any]]
 class Fingerprints:
     """A client for the fingerprints at ``sys/applied``. It does nothing if the server lacks that endpoint.
 
-    ``stable_name`` returns a name for an object that stays the same if its mount is moved. Releases up to 0.8.0 know
-    only the path, so each fingerprint is stored under both names. Such a release updates only one of them, so a value
-    is unchanged only if it matches under each name that is stored.
+    ``stable_name`` returns a name for an object that stays the same if its mount is moved. Fingerprints of 0.8.0
+    and earlier are stored under the path, which is read only if the stable name has none.
     """
 
     def __init__(self, api: Api, stable_name: Callable[[str], str] = str) -> None:
@@ -31,19 +30,18 @@ class Fingerprints:
         self._stable_name = stable_name
         self.is_supported = True  # only Caveau stores fingerprints
         self.incomplete: dict[str, dict[str, Any]] = {}
-        """The unchanged values that must be recorded again, because they are stored under only one name."""
+        """The unchanged values that must be recorded again, because they are stored only under their path."""
 
     async def unchanged(self, values: Values) -> Mapping[str, set[str]]:
         """Return, for each object, the fields whose values match their stored fingerprints."""
         stored: dict[str, list[str]] = {}
-        for batch in self._batches(values):
+        for batch in self._batches(values, with_paths=True):
             stored |= (await self._request(f"{_PATH}/compare", batch)).get("unchanged") or {}
         unchanged: dict[str, set[str]] = {}
         for name, fields in values.items():
-            names = (self._stable_name(name), name)
-            matches = [set(stored[key]) for key in names if key in stored]
-            unchanged[name] = matching = set.intersection(*matches) if matches else set()
-            if matching and not all(key in stored for key in names):
+            stable_name = self._stable_name(name)
+            unchanged[name] = matching = set(stored.get(stable_name, stored.get(name, ())))
+            if matching and stable_name not in stored:
                 self.incomplete[name] = {field: fields[field] for field in matching}
         return unchanged
 
@@ -51,11 +49,12 @@ class Fingerprints:
         for batch in self._batches(values):
             await self._request(_PATH, batch)
 
-    def _batches(self, values: Values) -> Iterator[Values]:
+    def _batches(self, values: Values, *, with_paths: bool = False) -> Iterator[Values]:
         items = list(values.items())
         for start in range(0, len(items), _BATCH_SIZE):
             batch = dict(items[start : start + _BATCH_SIZE])
-            yield {key: fields for name, fields in batch.items() for key in (str(name), self._stable_name(name))}
+            by_path = {str(name): fields for name, fields in batch.items() if with_paths}
+            yield by_path | {self._stable_name(name): fields for name, fields in batch.items()}
 
     async def _request(self, path: str, values: Values) -> Mapping[str, Any]:
         """Send ``values`` to a fingerprint endpoint. Return an empty response if the server does not support it."""

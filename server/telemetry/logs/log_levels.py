@@ -7,7 +7,6 @@ that any handler needs, and each handler filters them.
 from __future__ import annotations
 
 import logging
-import sys
 from collections.abc import Callable
 from typing import Final
 
@@ -18,27 +17,6 @@ LEVEL_NAMES: Final = {number: name for name, number in LEVELS.items()} | {loggin
 _LEVEL_SYNONYMS = {"": "info", "notice": "info", "warning": "warn", "err": "error"}
 _ROOT = logging.getLogger("caveau")
 _PREFIXES = ("caveau.server.", "caveau.")
-_REPLACED_BY_PROBLEMS: Final = (
-    "clients.counter", "clouds.rotated_secret", "cluster.cluster", "cluster.following", "cluster.standby_reloader",
-    "engines.aws.static_roles", "engines.azure.static_roles", "framework.tasks", "namespaces", "plugins.engine",
-    "storage.health", "telemetry.usage", "token_trees",
-)  # fmt: skip
-_ALIASES: Final = {
-    **dict.fromkeys(_REPLACED_BY_PROBLEMS, "server.problems"),
-    "engines.accounts.changes": "engines.accounts.rotation",
-    "engines.pki.status": "engines.pki.crl_store",
-    "engines.pki.verifier": "engines.pki.csr_parser",
-    "plugins.guest": "plugins.instance",
-    "certificates.keeper": "server.certificates.renewer",
-    "workers.team": "server.workers.pool",
-    "storage.checkpoint": "storage.checkpoint_scheduler",
-    "storage.raft.durable": "storage.raft.node_storage",
-    "storage.raft.machine": "storage.raft.state_machine.sqlite",
-    "storage.raft.tls": "storage.raft.transport.tls",
-    "storage.raft.transfers": "storage.raft.consensus.install_snapshot",
-    "storage.raft.wal": "storage.raft.log.wal",
-}
-"""Logger names of earlier releases, which operators' scripts may still use, and the modules that replaced them."""
 _IMPORTED_ON_FIRST_USE: Final = (
     "audit", "audit.file", "events", "identity", "identity.oidc.roles", "integrity.repair",
     "snapshots.local_directories", "snapshots.own", "snapshots.server_snapshots", "sys.internal", "webhooks",
@@ -103,10 +81,8 @@ def set_logger_level(name: str, level: int | None) -> None:
 
 
 def logger_levels() -> dict[str, int]:
-    """Return the effective level of every logger, by display name and by the name it had in earlier releases."""
+    """Return the effective level of every logger, by display name."""
     names = {display_name(name): name for name in _logger_names()}
-    loaded = {*names.values(), *sys.modules}
-    names |= {alias: name for alias in _ALIASES if (name := _find_logger_name(alias)) in loaded}
     return {shown: effective_level(name) for shown, name in sorted(names.items())}
 
 
@@ -178,9 +154,7 @@ def _logger_names() -> list[str]:
 
 
 def _find_logger_name(name: str) -> str:
-    """Return the Python name of the logger with this display name or alias. Raises KeyError if there is none."""
-    if name in _ALIASES:
-        return f"{_ROOT.name}.{_ALIASES[name]}"
+    """Return the Python name of the logger with this display name. Raises KeyError if there is none."""
     return {display_name(logger_name): logger_name for logger_name in _logger_names()}[name]
 
 

@@ -47,11 +47,6 @@ def record_disk_id(member: Server, disk_id: str) -> ConfigurationChange:
     return lambda configuration: tuple(bound if server == member else server for server in configuration.servers)
 
 
-def repeat(configuration: Configuration) -> tuple[Server, ...]:
-    """Keep the members. Unlike other changes without an effect, this one is appended to the log."""
-    return configuration.servers
-
-
 def promote(node_id: str, is_caught_up: Callable[[str], bool]) -> ConfigurationChange:
     """Return the change that makes a learner a voter, provided that it has caught up by then."""
 

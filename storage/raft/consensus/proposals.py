@@ -14,7 +14,7 @@ from ..log import commands
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
 from .election import Election
-from .membership import ConfigurationChange, repeat
+from .membership import ConfigurationChange
 from .replication import Replication
 
 _MAX_COMMIT_TRACES = 512
@@ -117,7 +117,7 @@ class Proposals:
         except MembershipRefused as error:
             proposal.callback(0, error)
             return False
-        if servers == configuration.servers and change is not repeat:
+        if servers == configuration.servers:
             proposal.callback(configuration.index, None)
             return False
         proposal.command = commands.encode_configuration(replace(configuration, servers=servers))

@@ -89,13 +89,6 @@ def share_by_policy(step):
     _attach(step, holder, f"shared-{level}-{len(step.world.rules)}", policies.generated(mount, path, level))
 
 
-def convert(step):
-    step.actor(["admin"])
-    holder = step.holder(lambda path: any(name.startswith("shared-") for name in _attached(step, path)))
-    step.rehearse("update", f"sys/grants/convert/{holder}")
-    step.relocated = {}
-
-
 def _transfer(step, route):
     step.actor(["admin", "editor", "short", "reader"])
     (source, old), (target, place) = step.location("from"), step.location("into")

@@ -74,7 +74,7 @@ def check_relocation(step, before, old_access, access):
     for (token, secret), real in access.items():
         origin, holders = step.relocated.get(secret, secret), world.directory.holders_of(token.entity)
         old = old_access.get((token, origin), real)
-        if step.operation in ("convert", "export_and_apply", "write_back"):
+        if step.operation in ("export_and_apply", "write_back"):
             permitted = set()
         else:
             # A secret may arrive where a policy, or a grant that was there already, gives more access.

@@ -33,7 +33,6 @@ def test_grants_are_added_listed_and_removed(caveau, source, monkeypatch):
     ]  # fmt: skip
     assert "group family" in caveau("kv", "move", "secret/home/wifi", "secret/wifi").err
     assert "No grant exists" in caveau("grant", "remove", "-group=family", "secret/home").err
-    assert caveau("grant", "convert", "-group=family").code == 0
     for path in ("secret/home/", "secret/home/taxes/"):
         assert caveau("grant", "remove", "-group=family", path).code == 0
     assert caveau("grant", "list", "-group=family").out == "No grants.\n"

@@ -83,7 +83,7 @@ def test_a_machine_from_its_first_code_to_its_removal(caveau, add):
     added = caveau("machine", "add", "nas", "-read=secret/apps/", "-read", "secret/typo")
     assert "caveau sync add secret/apps/immich" in added.out
     assert "No secret was found at secret/typo" in added.err
-    code = re.search(r"caveau1_\S+", added.out)[0]
+    code = re.search(r"caveau2_\S+", added.out)[0]
     assert "incomplete" in caveau("machine", "join", stdin=code[:-3]).err
     assert "without arguments" in caveau("machine", "join", code).err
     assert caveau("machine", "join", stdin=code).code == 0

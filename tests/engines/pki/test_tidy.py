@@ -166,6 +166,8 @@ async def test_invalid_settings_are_rejected(ca):
         ({"enabled": True}, "no tidy operations were requested"),
         ({"safety_buffer": 0}, "at least one second"),
         ({"page_size": 0}, "page_size"),
+        ({"min_startup_backoff_duration": 1000}, "min_startup_backoff_duration"),
+        ({"min_startup_backoff_duration": 0}, "min_startup_backoff_duration"),
         ({"pause_duration": "x"}, "pause_duration"),
     ):
         with pytest.raises(InvalidRequest, match=problem):

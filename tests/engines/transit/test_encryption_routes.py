@@ -250,3 +250,15 @@ async def test_pkcs1v15_rewrap_requires_decrypt_permission(server):
         with pytest.raises(PermissionDenied, match="needs permission to decrypt"):
             await server.call("update", "transit/rewrap/k", body, token)
     assert (await server.call("update", "transit/rewrap/k", item, await server.token(["rewrap", "decrypt"]))).data
+
+
+async def test_a_symmetric_key_rejects_a_padding_scheme(transit):
+    ciphertext = (await transit("update", "encrypt/aes", plaintext=_A)).data["ciphertext"]
+    for path, body in {
+        "encrypt": {"plaintext": _A, "padding_scheme": "oaep"},
+        "decrypt": {"ciphertext": ciphertext, "padding_scheme": "oaep"},
+        "rewrap": {"ciphertext": ciphertext, "encrypt_padding_scheme": "oaep"},
+        "datakey/wrapped": {"padding_scheme": "oaep"},
+    }.items():
+        with pytest.raises(InvalidRequest, match="unsupported key type aes256-gcm96 for padding scheme"):
+            await transit("update", f"{path}/aes", **body)

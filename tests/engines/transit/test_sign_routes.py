@@ -254,3 +254,12 @@ async def test_no_item_of_a_batch_gets_a_signature_without_its_context(transit):
     for path, batch_item in (("sign/k", item), ("verify/k", item | {"signature": "vault:v1:AAAA"})):
         (result,) = (await transit("update", path, batch_input=[batch_item])).data["batch_results"]
         assert "signature_context is not supported" in result["error"]
+
+
+async def test_an_ed25519_key_signs_a_digest_as_data(transit):
+    await transit("update", "keys/ed", type="ed25519")
+    plain = await transit("update", "sign/ed", input=INPUT)
+    prehashed = await transit("update", "sign/ed", input=INPUT, prehashed=True)
+    assert prehashed.data == plain.data
+    assert not plain.warnings
+    assert "prehashed has no effect" in prehashed.warnings[0]

@@ -39,3 +39,8 @@ async def test_random_bytes(transit, path, size):
 async def test_invalid_random_requests_are_rejected(transit, path, body):
     with pytest.raises(InvalidRequest):
         await transit("update", f"random{path}", body)
+
+
+async def test_an_unknown_drbg_is_rejected(transit):
+    with pytest.raises(InvalidRequest, match="unsupported drbg"):
+        await transit("update", "random", drbg="x")

@@ -53,7 +53,7 @@ async def test_local_services_use_the_proxy_only_on_request(service, monkeypatch
         ({"HTTP_PROXY": "upper", "No_Proxy": "home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "http_proxy": ""}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": "other.test", "no_proxy": "home.test"}, "", "http://upper"),
-        ({"HTTP_PROXY": "tcp://upper:3128 "}, "http://upper:3128", "http://upper:3128"),
+        ({"HTTP_PROXY": "http://upper:3128 "}, "http://upper:3128", "http://upper:3128"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": ".home.test"}, "", "http://upper"),
         ({"HTTP_PROXY": "upper", "NO_PROXY": "*.home.test"}, "http://upper", "http://upper"),
     ],
@@ -65,16 +65,6 @@ def test_the_server_reads_the_variables_like_curl_and_the_cli_like_vault(monkeyp
         monkeypatch.setenv(name, value)
     assert proxy_for_url("http://home.test/") == for_server
     assert proxy_for_url("http://home.test/", like_go=True) == for_cli
-
-
-async def test_the_credentials_for_a_proxy_can_be_in_netrc(service, monkeypatch, tmp_path):
-    (port, seen), client = service, HttpClient()
-    await asyncio.to_thread((tmp_path / "netrc").write_text, "machine 127.0.0.1 login ann password s3cret\n")
-    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
-    monkeypatch.setenv("http_proxy", f"http://127.0.0.1:{port}")
-    await client.request("GET", "http://remote.test/a")
-    await client.close()
-    assert seen == [("http://remote.test/a", "Basic YW5uOnMzY3JldA==")]
 
 
 @pytest.mark.parametrize("proxy", ["socks5://127.0.0.1:{}", "http://", "http://ann:s3cret/@"])
@@ -103,17 +93,13 @@ async def test_nothing_is_sent_if_the_proxy_is_not_supported(service, monkeypatc
     [("https", "", b"CO"), ("https", "ann:s3cret@", b""), ("http", "ann:s3cret@", b"\x16\x03")],
     ids=["plain tunnel", "rejected", "TLS handshake"],
 )
-async def test_an_https_proxy_gets_no_credentials_without_tls(
-    monkeypatch, tmp_path, caplog, kind, scheme, credentials, start
-):
+async def test_an_https_proxy_gets_no_credentials_without_tls(monkeypatch, caplog, kind, scheme, credentials, start):
     received, client = bytearray(), kind()
 
     async def record(reader, writer):
         received.extend(await reader.read(4096))
         writer.close()
 
-    await asyncio.to_thread((tmp_path / "netrc").write_text, "machine 127.0.0.1 login ann password s3cret")
-    monkeypatch.setenv("NETRC", str(tmp_path / "netrc"))
     monkeypatch.setenv("no_proxy", "")
     async with await asyncio.start_server(record, "127.0.0.1", 0) as proxy:
         port = proxy.sockets[0].getsockname()[1]

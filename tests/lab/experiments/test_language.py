@@ -141,12 +141,16 @@ def test_a_text_that_is_too_long():
 @pytest.mark.parametrize(
     ("text", "warning"),
     [
-        ("rtt = 1", "rtt = 1: 1 has no unit and is interpreted as seconds. Write 1ms or 1s"),
-        ("at 1s: disk-delay n1 = 2", "2 has no unit"),
-        ("writers = 8 every 20", "20 has no unit"),
         ("at 2s: end\nat 5s: kill n1", "at 5s: kill n1: the experiment already ends at 2s"),
     ],
 )
 def test_a_likely_mistake_is_accepted_with_a_warning(text, warning):
     (message,) = parse_experiment(f"jitter = 0\ndisk-delay = 10ms\n{text}").warnings
     assert warning in message
+
+
+@pytest.mark.parametrize("text", ["rtt = 2", "at 1s: disk-delay n1 = 2", "writers = 8 every 2"])
+def test_a_delay_needs_a_unit(text):
+    assert parse_experiment(f"{text}ms")
+    with pytest.raises(ExperimentErrors, match="2 has no unit"):
+        parse_experiment(text)

@@ -197,17 +197,10 @@ def test_unsupported_security_directives_are_errors(text):
         decode(f'listener "tcp" {{\n {text}\n}}', "f")
 
 
-def test_an_invalid_value_is_a_warning_if_a_release_ignored_the_directive():
-    ((level, text),) = decode('listener "tcp" {\n max_json_token = "many"\n}', "f")["notices"]
-    assert (level, text) == ("warn", "f:2: max_json_token is ignored: cannot parse 'many' as int")
-
-
 @pytest.mark.parametrize("value", ["false", "{}", "[[]]"])
 def test_an_invalid_value_does_not_open_generate_root_and_rekey(value):
-    values = decode(f"enable_unauthenticated_access = {value}", "f")
-    assert values["enable_unauthenticated_access"] == ()
-    ((level, text),) = values["notices"]
-    assert (level, text.partition(": expected")[0]) == ("warn", "f:1: enable_unauthenticated_access is treated as []")
+    with pytest.raises(ConfigError, match="f:1: enable_unauthenticated_access: "):
+        decode(f"enable_unauthenticated_access = {value}", "f")
 
 
 def test_an_invalid_value_does_not_switch_a_restriction_off():

@@ -101,11 +101,9 @@ def test_patterns_have_the_syntax_of_go():
     assert render('{{ GetAllInterfaces | include "name" "[[:digit:]]" | attr "name" }}', INTERFACES) == "eth0"
 
 
-def test_a_pattern_that_only_earlier_releases_accepted_selects_the_same_address(caplog):
-    assert (
-        render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', INTERFACES) == "10.217.155.254"
-    )
-    assert "rewrite the regular expression" in caplog.text
+def test_a_pattern_with_lookaround_is_rejected():
+    with pytest.raises(ValueError, match="lookaround"):
+        render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', INTERFACES)
 
 
 def test_unquoted_arguments_and_unknown_escapes_still_work():

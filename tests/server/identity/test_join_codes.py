@@ -19,9 +19,14 @@ def test_a_code_survives_line_breaks_but_no_truncation():
             decode_join_code(CODE[:length])
 
 
+def test_a_code_in_another_format_asks_for_the_matching_client():
+    with pytest.raises(CommandError, match="from another release"):
+        decode_join_code(CODE.replace("caveau2_", "caveau1_"))
+
+
 def test_only_a_direct_connection_requires_the_servers_ca_by_default():
     ca = ServerCa("pki/", b"chain", "8200")
-    assert ca.for_code("https://pi:8200", "", {}).marker
+    assert ca.for_code("https://pi:8200", "", {}).own_ca == "at-address"
     assert ca.for_code("https://pi", "", {}) == ca.for_code("https://pi:8200", "", {"Via": "1.1 Caddy"}) == ca
     assert ca.for_code("https://pi:8200", "system", {}) == ServerCa()
 

@@ -22,10 +22,12 @@ async def test_the_configuration_can_forbid_new_devices():
 async def test_doubtful_options_cause_warnings_and_each_device_has_its_own_salt(server, tmp_path):
     path = await asyncio.to_thread(os.path.relpath, tmp_path / "audit")
     await server.call("update", "sys/audit/a", {"type": "file", "options": {"file_path": path}})
-    options = {"file_path": path, "socket_type": "udp"}
+    with pytest.raises(InvalidRequest, match="file_path already in use"):
+        await server.call("update", "sys/audit/b", {"type": "file", "options": {"file_path": path}})
+    options = {"file_path": f"{path}2", "socket_type": "udp"}
     device = {"type": "file", "options": options}
     response = await server.call("update", "sys/audit/b", device, headers={"X-Caveau-Advice": "true"})
-    for text, warning in zip(("relative", "UDP", "same file", "unrecognized"), response.warnings, strict=True):
+    for text, warning in zip(("relative", "UDP", "unrecognized"), response.warnings, strict=True):
         assert text in warning
     a, again, b = [(await server.call("update", f"sys/audit-hash/{name}", {"input": "x"})).data for name in "aab"]
     assert a == again != b

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import importlib
 import json
 import logging
 
@@ -49,17 +48,6 @@ async def test_a_level_can_be_set_before_the_feature_is_first_used(server, monke
     await server.call("update", "sys/loggers/webhooks", {"level": "debug"})
     assert (await levels(server))["webhooks"] == "debug"
     assert log_levels.effective_level("caveau.server.webhooks") == logging.DEBUG
-
-
-async def test_logger_names_of_earlier_releases_still_work(server):
-    raft_names = [f"storage.raft.{name}" for name in ("durable", "machine", "tls", "transfers", "wal")]
-    for name in ("engines.pki.status", "engines.pki.verifier", "plugins.guest", *raft_names):
-        module = importlib.import_module(f"caveau.{log_levels._ALIASES[name]}")
-        await server.call("update", f"sys/loggers/{name}", {"level": "trace"})
-        assert await levels(server, f"sys/loggers/{name}") == {name: "trace"}
-        assert log_levels.effective_level(module.__name__) == log_levels.TRACE
-        await server.call("delete", f"sys/loggers/{name}")
-        assert log_levels.effective_level(module.__name__) == logging.INFO
 
 
 @pytest.mark.parametrize(

@@ -297,8 +297,9 @@ async def test_a_mount_keeps_the_old_name_of_its_type(server):
 
 async def test_a_mount_only_reports_a_version_that_its_engine_has(server):
     for version in ("v9.9.9", "new"):
-        await server.call("update", f"sys/mounts/{version}", {"type": "totp", "config": {"plugin_version": version}})
-        assert (await server.call("read", f"sys/mounts/{version}")).data["plugin_version"] == ""
+        with pytest.raises(InvalidRequest, match=version):
+            await server.call("update", "sys/mounts/new", {"type": "totp", "config": {"plugin_version": version}})
+    assert "new/" not in (await server.call("read", "sys/mounts")).data
     for at, version in enumerate(("v2.0.1+builtin.vault", "v0.26.2+builtin")):  # Vault has several
         await server.call("update", f"sys/mounts/{at}", {"type": "totp", "config": {"plugin_version": version}})
         await server.call("update", f"sys/mounts/{at}/tune", {"plugin_version": version})

@@ -76,7 +76,7 @@ export function EntityPage({ path: id }: { path: string }): JSX.Element {
                 {isAppRoleEntity(entity) ? null : (
                   <ProfileCard path={encodePath(path)} entity={entity} onChanged={query.reload} />
                 )}
-                <GrantsCard path={encodePath(path)} policies={entity.policies ?? []} onChanged={query.reload} />
+                <GrantsCard path={encodePath(path)} onChanged={query.reload} />
               </>
             ) : isSelf ? (
               // The default policy has a read-only rule for one's own entity, which has priority over a wildcard.

@@ -29,13 +29,6 @@ export interface GrantWithHolder {
   level: GrantLevel;
 }
 
-/** A policy that the UI of an earlier release generated. With flags, it does not do what `path` and `level` say. */
-export interface GeneratedPolicy {
-  path: string;
-  level: GrantLevel;
-  flags: string[];
-}
-
 /** Check whether a mount-relative path names a secret rather than a folder. */
 export const isSecretPath = (path: string): boolean => path !== "" && !path.endsWith("/");
 
@@ -81,15 +74,6 @@ export async function previewGrant(holder: string, path: string, level: GrantLev
   const current = grants?.[path] ?? level;
   return current === level ? warnings : [`This replaces the grant of ${describeLevel(current)} access.`, ...warnings];
 }
-
-export const fetchGeneratedPolicies = async (holder: string): Promise<Record<string, GeneratedPolicy>> =>
-  (await get<{ policies: Record<string, GeneratedPolicy> }>(grantsPath(holder, "generated-policies/"))).policies;
-
-/** Replace the generated policies that have no flags with grants. */
-export const convertPolicies = (holder: string): Promise<unknown> => post(grantsPath(holder, "convert/"));
-
-export const previewConversion = (holder: string): Promise<string[]> =>
-  preview("POST", grantsPath(holder, "convert/"), {});
 
 /** Remove a policy, given in lowercase, from an entity or group. The policy itself is kept. */
 export async function detachPolicy(holder: string, policy: string): Promise<void> {

@@ -43,9 +43,7 @@ export function GroupPage({ path: id }: { path: string }): JSX.Element {
                   : "All members inherit the group's policies."
               }
             />
-            {may(path, "update") ? (
-              <GrantsCard path={encodePath(path)} policies={group.policies ?? []} onChanged={query.reload} />
-            ) : null}
+            {may(path, "update") ? <GrantsCard path={encodePath(path)} onChanged={query.reload} /> : null}
             <GroupMembersCard
               path={encodePath(path)}
               group={group}

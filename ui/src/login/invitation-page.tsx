@@ -1,7 +1,7 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useRef, useState } from "preact/hooks";
 import { fetchCurrentUser } from "../account/current-user";
-import { apiRequest, encodePath, hasStatus, nullIfDenied, post } from "../api";
+import { apiRequest, encodePath, hasStatus, nullIfDenied } from "../api";
 import { Brand } from "../components/brand";
 import { Button } from "../components/button";
 import { ErrorMessage } from "../components/error-message";
@@ -11,13 +11,12 @@ import { NewPasswordField } from "../components/new-password-field";
 import { PageTitle } from "../components/page-title";
 import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
-import { changePasswordPath, type UserpassAccount } from "../identity/userpass";
+import type { UserpassAccount } from "../identity/userpass";
 import { logInWithPasskey } from "../passkeys/api";
 import { fetchPasskeyOffer, unavailableReason } from "../passkeys/availability";
 import { InvitationPasskey } from "../passkeys/invitation-passkey";
 import { navigate } from "../router";
 import { session } from "../session";
-import { fetchLinkState, parseOneTimeLink, unwrapLink } from "../share/one-time-link";
 import { verbatim } from "../translation";
 import { acceptInvitation, type InvitedAccount, lookUpInvitation, parseInvitation } from "./invitation";
 import { logOut } from "./log-out";
@@ -90,65 +89,6 @@ export function InvitationPage({ path }: { path: string }): JSX.Element {
               >
                 <InvitationPasskey invitation={invitation} status={passkeys} onCreated={() => setHasPasskey(true)} />
               </ChoosePassword>
-            ) : (
-              <InvalidInvitation />
-            )
-          }
-        </QueryResult>
-      )}
-    </RequireLoggedOut>
-  );
-}
-
-/**
- * Opens an invitation from an earlier release: `NAME/TOKEN/EXPIRY`, where the token wraps an initial password.
- * Any user can forge such a link, so the page shows the account that the login resolved to, never the name in the link.
- */
-export function LegacyInvitationPage({ path }: { path: string }): JSX.Element {
-  const link = parseOneTimeLink(path.split("/").slice(1).join("/"));
-  const state = useQuery(() => fetchLinkState(link), [link]);
-  const [password, setPassword] = useState("");
-  const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
-  const [login, setLogin] = useState<UserpassAccount | null>(null);
-  const identify = async (): Promise<void> => {
-    const user = (await fetchCurrentUser()).login;
-    if (user) return setLogin(user);
-    await logOut(); // invitations were only issued for userpass, so this link is forged
-    setPendingMfa(null);
-    state.reload();
-  };
-  const unwrap = async (): Promise<void> => {
-    const content = (await unwrapLink(link)) as (UserpassAccount & { namespace: string; password: string }) | null;
-    if (!content) return state.reload();
-    setPassword(content.password);
-    const mfa = await logInWithUserpass(content, content.password, content.namespace);
-    if (mfa) setPendingMfa(mfa);
-    else await identify();
-  };
-  return (
-    <RequireLoggedOut>
-      {login ? (
-        <ChoosePassword
-          name={login.name}
-          namespace={session.namespace}
-          onSubmit={async (newPassword) => {
-            await post(encodePath(changePasswordPath(login)), { password, new_password: newPassword });
-            session.passwordChanged();
-            navigate("start");
-          }}
-        />
-      ) : pendingMfa ? (
-        <MfaStep pendingMfa={pendingMfa} onDone={identify} />
-      ) : (
-        <QueryResult query={state}>
-          {(linkState) =>
-            linkState === "unopened" ? (
-              <>
-                <PageTitle text="Welcome" />
-                <Form action={unwrap} submitLabel="Open invitation">
-                  <p>This link works only once. Open it when you are ready to choose a password.</p>
-                </Form>
-              </>
             ) : (
               <InvalidInvitation />
             )

@@ -88,11 +88,7 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
               </Card>
             ) : null}
             {machine.entity_id ? (
-              <GrantsCard
-                path={`identity/entity/id/${machine.entity_id}`}
-                policies={machine.policies}
-                onChanged={query.reload}
-              />
+              <GrantsCard path={`identity/entity/id/${machine.entity_id}`} onChanged={query.reload} />
             ) : null}
             {machine.service_account ? (
               <Card title="Connect the service account">

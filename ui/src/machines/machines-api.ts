@@ -84,16 +84,13 @@ export const machinePath = (name: string): string => `${MACHINES_PATH}/${encodeP
 
 export const machineHref = ({ mount, name }: MachineName): string => routeHref(MACHINES_ROUTE, mount + name);
 
-/** During an upgrade, the active node may be too old to have reports. */
-const NO_REPORTS: Partial<Machine> = { hosts: [] };
-
-/** `filter` keeps the machines that have reported a secret, or a failure. Older servers ignore the latter. */
+/** `filter` keeps the machines that have reported a secret, or a failure. */
 export async function listMachines(
   filter: { secret?: string; needs_attention?: "true" } = {},
 ): Promise<{ machines: Machine[]; warnings: string[] }> {
   const query = String(new URLSearchParams(filter));
   const { data, warnings } = await apiRequest<{ machines: Machine[] }>("GET", MACHINES_PATH + (query && `?${query}`));
-  return { machines: data.machines.map((machine) => ({ ...NO_REPORTS, ...machine })), warnings };
+  return { machines: data.machines, warnings };
 }
 
 /** Return the visible machines by entity ID, for those of `entities` that log in only with an AppRole. */
@@ -103,10 +100,8 @@ export async function machinesOf(entities: Entity[]): Promise<Map<string, Machin
   return new Map(machines.filter(({ entity_id: id }) => ids.has(id)).map((machine) => [machine.entity_id, machine]));
 }
 
-export const fetchMachine = async ({ mount, name }: MachineName): Promise<Machine> => ({
-  ...NO_REPORTS,
-  ...(await get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`)),
-});
+export const fetchMachine = ({ mount, name }: MachineName): Promise<Machine> =>
+  get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`);
 
 export const setNotifications = ({ mount, name }: MachineName, notify: boolean): Promise<unknown> =>
   post(`${machinePath(name)}/tune`, { mount, notify });

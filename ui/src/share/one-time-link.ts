@@ -4,8 +4,6 @@ import { apiRequest, type Data, get, hasStatus, nullIfDenied, post, type WrapInf
 
 /** A one-time link is `#/open/TOKEN/EXPIRY`. */
 export const OPEN_LINK_ROUTE = "open";
-/** An invitation from an earlier release is `#/invited/NAME/TOKEN/EXPIRY`. */
-export const LEGACY_INVITATION_ROUTE = "invited";
 
 export const WRAP_PATH = "sys/wrapping/wrap";
 const SENT_LINKS_PATH = "sys/self/links";

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import subprocess
 from pathlib import Path
 
 import pytest
@@ -20,7 +19,6 @@ from caveau.tests.agent.sync.compose.conftest import (
 )
 from caveau.tests.agent.sync.compose.test_notes import deploy_like_portainer
 from caveau.tests.agent.sync.compose.test_update import DB
-from caveau.tests.support import released
 
 pytestmark = [pytest.mark.heavy, pytest.mark.peer]
 
@@ -154,20 +152,3 @@ def test_removing_and_adding_a_project_forgets_the_containers_of_other_directori
     assert "do not have the last change" in host.sync("remove")
     host.sync("add")
     assert not list(Record.all()[0].path.parent.glob("*.removed"))
-
-
-@pytest.mark.long
-def test_the_previous_release_continues_from_our_state(host, start):
-    start({"db": service(**MOUNTS_PASSWORD, environment={"API_KEY": "hunter-key"})})
-    host.rotate("hunter1", API_KEY="hunter-key")
-    host.sync()
-    edit("db", hostname="edited")
-    host.rotate("hunter2", API_KEY="other", ADDED="new")
-    host.sync(code=2)
-    state, previous = Record.all()[0].load(), [*released.command(released.V0_9), "sync"]
-    assert all((state.start_times, state.copies, state.added_names))
-    assert "old value: db." in subprocess.run(previous, capture_output=True, text=True).stderr
-    edit("db", environment={"API_KEY": "${API_KEY}"})
-    docker("compose", "up", "-d")
-    subprocess.run(previous, check=True)
-    host.sync()

@@ -4,10 +4,15 @@ import pytest
 from caveau.server.identity.grants import comparison, moving
 from caveau.tests.server.identity.accounts import add_user
 from caveau.tests.server.identity.grants.harness import rules
-from caveau.tests.server.identity.grants.test_conversion import attach, convert, generated_reader, generated_writer
 from caveau.tests.server.identity.grants.test_following import GAINS, deny
 
 ANN = "entity/name/ann"
+
+
+async def attach(server, holder, **policies):
+    for name, text in policies.items():
+        await server.policy(name, text)
+    await server.call("update", f"identity/{holder}", {"policies": list(policies)})
 
 
 @pytest.fixture(autouse=True)
@@ -134,19 +139,3 @@ async def test_a_grant_is_moved_or_copied_if_that_just_reaches_the_limit(server,
     await server.grant("ann", {"v2/family/": "reader"} | others)
     await server.move("v2/family", "v2/home")
     assert (await server.grants("ann"))["v2/home/"] == "reader"
-
-
-@pytest.mark.parametrize("data", ["v1/", "v2/data/"])
-async def test_a_problem_in_a_subfolder_does_not_prevent_the_conversion_of_its_parent(server, data):
-    folders = {"family": "family", "kids": "family/kids", "wildcard": "taxes/+"}
-    await attach(
-        server, ANN, **{name: generated_writer(path).replace("v2/data/", data) for name, path in folders.items()}
-    )
-    await server.grant("ann", {f"{data[:3]}family/kids/school": "reader"})
-    assert (await convert(server))[0] == ["family"]
-
-
-async def test_a_conversion_reveals_no_events(server):
-    wide = 'path "v2/data/*" {\ncapabilities = ["list", "subscribe"]\nsubscribe_event_types = ["*"]\n}'
-    await attach(server, ANN, shared=generated_reader("family"), wide=wide)
-    assert "the policy wide, so a grant would allow more" in (await convert(server))[1]

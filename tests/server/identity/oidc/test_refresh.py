@@ -10,7 +10,6 @@ import pytest
 from caveau.framework.clock import FakeClock
 from caveau.framework.errors import InvalidRequest
 from caveau.server.identity import credentials, refresh_grants
-from caveau.server.identity.oidc.records import Code
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.oidc.conftest import CHALLENGE, VERIFIER, unverified_claims
@@ -470,21 +469,6 @@ async def test_credentials_that_are_not_valid_unicode_are_rejected(app):
 async def test_other_extensions_do_not_turn_on_refresh_tokens(app):
     await app.register("wiki", refresh_token_ttl=0)
     assert (await app.tokens()).keys() == {"access_token", "expires_in", "id_token", "scope", "token_type"}
-
-
-@pytest.mark.parametrize("event", ["nothing", "logout", "revoke all"])
-async def test_a_code_of_an_earlier_release_is_valid_until_it_is_revoked(app, event):
-    if event == "revoke all":  # the code of such a client names no session
-        await app.register("plain", key="fast")
-        await app.server.write("oidc/provider/default", allowed_client_ids="*")
-    code, store = await app.code(), app.server.tenant.store
-    (key,) = [key for key in await app.server.keys_stored() if "/oidc/code/" in key]
-    await store.change({key: replace(Code.load(await store.get(key)), source="").dump()})
-    if event == "logout":
-        await app.server.call("update", "auth/token/revoke-self", token=app.ada)
-    elif event == "revoke all":
-        await app.server.write(f"entity/id/{app.id}/sessions/revoke", all=True)
-    assert (await app.exchange(code)).data.get("error") == (None if event == "nothing" else "invalid_grant")
 
 
 async def test_userinfo_names_the_cause_of_a_rejection(app):

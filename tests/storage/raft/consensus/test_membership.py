@@ -155,12 +155,3 @@ def test_a_new_address_is_committed_like_any_other_change(leader):
     leader.replicate("b")
     assert outcome == [leader.raft.log.configuration.index]
     assert leader.raft.log.configuration.find("c") == Server("c", "moved")
-
-
-def test_a_repeated_configuration_is_appended_although_nothing_changes(leader):
-    before = leader.raft.log.configuration
-    propose_change(leader, membership.repeat)
-    leader.raft.begin_cycle()
-    after = leader.raft.log.configuration
-    assert (after.servers, after.index) == (before.servers, leader.raft.log.last_index)
-    assert after.index > before.index
