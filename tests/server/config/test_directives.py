@@ -204,8 +204,8 @@ def test_an_invalid_value_does_not_open_generate_root_and_rekey(value):
 
 
 def test_an_invalid_value_does_not_switch_a_restriction_off():
-    (listener,) = decode('listener "tcp" {\n disable_replication_status_endpoints = "ture"\n}', "f")["listeners"]
-    assert listener.disable_replication_status_endpoints
+    with pytest.raises(ConfigError, match="f:2: disable_replication_status_endpoints: "):
+        decode('listener "tcp" {\n disable_replication_status_endpoints = "ture"\n}', "f")
 
 
 def test_an_unsupported_directive_can_be_switched_off():

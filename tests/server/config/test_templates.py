@@ -102,7 +102,7 @@ def test_patterns_have_the_syntax_of_go():
 
 
 def test_a_pattern_with_lookaround_is_rejected():
-    with pytest.raises(ValueError, match="lookaround"):
+    with pytest.raises(ValueError, match="not a valid value for the selector name"):
         render('{{ GetAllInterfaces | include "name" "^(?!lo|eth)" | attr "address" }}', INTERFACES)
 
 

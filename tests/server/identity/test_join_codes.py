@@ -13,7 +13,7 @@ CODE = encode_join_code("nas", "https://caveau.example", "team/", ServerCa(), "t
 
 def test_a_code_survives_line_breaks_but_no_truncation():
     decoded = decode_join_code(f"  {CODE[:30]}\r\n  {CODE[30:]}\n")
-    assert decoded == ("nas", "https://caveau.example", "team/", "", "", "token", b"")
+    assert decoded == ("nas", "https://caveau.example", "team/", "", "", "token", "")
     for length in range(len(CODE)):
         with pytest.raises(CommandError, match=r"incomplete|not a join code"):
             decode_join_code(CODE[:length])

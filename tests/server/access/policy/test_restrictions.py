@@ -5,7 +5,7 @@ from itertools import product
 import pytest
 from caveau.server.access.policy import parse_policy
 from caveau.server.access.policy.paths import PathRules
-from caveau.server.access.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, matches_listing, restricts
+from caveau.server.access.policy.restrictions import EVERYTHING, UNKNOWN, matched_part, restricts
 
 READ = 'capabilities = ["read"]\n'
 CONTROL_GROUP = 'control_group = { factor "f" { identity { group_names = ["g"] approvals = 1 } } }'
@@ -52,8 +52,3 @@ def test_the_matched_part_agrees_with_the_matching_of_requests():
 )  # fmt: skip
 def test_a_template_can_have_any_value(pattern, expected):
     assert matched_part(pattern, "a/bc/") == expected
-
-
-@pytest.mark.parametrize("pattern", ["a", "a/", "a/+", "a/*", "+", "a/b", "a/+/b", "b/+"])
-def test_a_rule_matches_a_listing_if_the_acl_would_use_it(pattern):
-    assert matches_listing(matched_part(pattern, "a/")) == bool(PathRules({pattern: True}).find_for_list("a/"))

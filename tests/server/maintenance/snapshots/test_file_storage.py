@@ -47,3 +47,32 @@ def test_a_test_suite_copies_and_resets_a_directory_that_has_a_snapshot(tmp_path
     run("rm data/*")
     with Installation(tmp_path, FILE_STORAGE).running() as api:
         assert not has_alarm(api)
+
+
+def test_a_reset_file_store_has_no_alarm(tmp_path):
+    node, data = Installation(tmp_path, FILE_STORAGE), tmp_path / "data"
+    with node.running():
+        pass
+    shutil.copytree(data, tmp_path / "fixture")
+    with node.running() as api:
+        save_schedule(api, tmp_path)
+    shutil.copytree(tmp_path / "fixture", data, dirs_exist_ok=True)
+    with node.running() as api:
+        assert not has_alarm(api)
+        assert "was lost or replaced" in str(api.read("sys/problems"))
+    for name in ("caveau.sqlite3", "caveau.sqlite3.lock"):
+        (data / name).unlink()
+    with Installation(tmp_path, FILE_STORAGE).running() as api:
+        assert not has_alarm(api)
+
+
+def test_a_raft_node_with_a_schedule_tells_lost_files_from_a_reset(tmp_path):
+    storage = 'storage "raft" { path = "$HOME/data" }'
+    with Installation(tmp_path, storage).running() as api:
+        save_schedule(api, tmp_path / "backup")
+    subprocess.run(["find", tmp_path / "data", "-maxdepth", "1", "-type", "f", "-delete"], check=True)
+    with Installation(tmp_path, storage).running() as api:
+        assert has_alarm(api)
+    shutil.rmtree(tmp_path / "data")
+    with Installation(tmp_path, storage).running() as api:
+        assert not has_alarm(api)
