@@ -401,10 +401,10 @@ def test_a_command_that_times_out_is_killed_with_its_children(
 def test_files_are_read_and_written_as_they_are(caveau: Server, home: Home) -> None:
     (home.directory / "app.ctmpl").write_bytes(b'\xef\xbb\xbfa\r\n{{ file "$HOME/key" | base64Encode }}\r\n'.replace(
         b"$HOME", bytes(home.directory)))  # fmt: skip
-    (home.directory / "key").write_bytes(b"\xfe\xed\r\n\x00")
+    (home.directory / "key").write_bytes(b"\xff\xfe\r\n\x00a")  # also valid UTF-16
     with home.agent(make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')):
         until(lambda: (home.directory / "app").exists())
-    assert (home.directory / "app").read_bytes() == b"a\r\n/u0NCgA=\r\n"
+    assert (home.directory / "app").read_bytes() == b"a\r\n//4NCgBh\r\n"
 
 
 def test_an_empty_template_makes_an_empty_file(caveau: Server, home: Home) -> None:

@@ -147,6 +147,20 @@ def test_files_from_other_systems_keep_their_text(host, encoding, newline):
     assert Path("conf").read_text("utf-8") == "\ufeffcafé hunter2"
 
 
+def test_a_template_in_utf_16_is_rejected_instead_of_delivered_without_values(host):
+    Path("tpl").write_text("{{ .PW }}", "utf-16")
+    output = host.sync("add", "-file=conf", "-template=tpl", "secret/nas/app", code=2)
+    assert "save it as UTF-8" in output
+    assert not Path("conf").exists()
+
+
+def test_an_env_file_in_another_encoding_is_left_alone(host):
+    content = "# café\nPW=hunter1\nUSER_NAME=ann\n".encode("cp1252")
+    ENV.write_bytes(content)
+    assert "save it as UTF-8" in host.sync("add", "secret/nas/app", code=2)
+    assert ENV.read_bytes() == content
+
+
 def test_systemd_a_shell_and_compose_read_each_delivered_value_exactly(host):
     require("systemctl", "docker-compose")
     generator, alphabet = random.Random(1), string.punctuation + "an0 \t\n"
