@@ -53,7 +53,7 @@ class ManifestRoutes(MachineGroup):
         ]
         address = parse_url(p.address or self.public_url() or self.api_addr())
         own_ca = (await self.server_ca()).for_code(address, "", req.logical_request.headers)
-        ca_pem = p.ca_cert or (own_ca.chain.decode() if own_ca.marker else "")
+        ca_pem = p.ca_cert or (own_ca.chain.decode() if own_ca.own_ca else "")
         server = service_accounts.connection(address, ca_pem, req.namespace.path)
         auth_path = machine.mount.entry.path
         is_unique = p.unique_names if "unique_names" in p.given else machine.has_unique_names

@@ -17,11 +17,11 @@ from .... import __version__
 from ....framework.clock import rfc3339
 from ....framework.errors import DamagedFile, InvalidRequest, PermissionDenied, Sealed, StoreError, UnsupportedPath
 from ....framework.listing import list_recursive
+from ....framework.problems import MAX_PROBLEMS_PER_KIND
 from ....framework.storage import Snapshots
 from ....framework.toolkit.intact_reads import decrypt_intact
 from ....storage.barrier import KEYRING, Barrier, CorruptEntry, WrongRootKey
 from ....storage.data_file import HasDataFile, StoredRows
-from ....storage.health import MAX_PROBLEMS_PER_KIND
 from ....storage.inmem import InmemStore
 from ....storage.large_files import IncrementalSyncFile, check_free_space, remove_gradually
 from ....storage.repair.location import location_of
