@@ -99,8 +99,6 @@ class Copy(NamedTuple):
 
 
 class State(NamedTuple):
-    """Release 0.9.0 ignores unknown fields here, but cannot load them in any of the records above."""
-
     directory: str
     machine: str
     versions: dict[str, Version]

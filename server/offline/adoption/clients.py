@@ -43,7 +43,7 @@ async def migrate_client_counts(root: OldNamespace) -> None:
 def _segment_clients(segment: EntityActivityLog, month: float) -> Iterator[Client]:
     """Yield the clients in an activity log segment of the month that starts at ``month``.
 
-    Records written by older servers lack some fields.
+    Records written by older Vault servers lack some fields.
     """
     for record in segment.clients:
         kind = _CLIENT_TYPES.get(record.client_type or ("non-entity-token" if record.non_entity else "entity"))
