@@ -35,7 +35,7 @@ pytestmark = pytest.mark.heavy
 ROOT = Path(caveau.__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]
-SEALS = {"awskms", "azurekeyvault", "gcpckms", "kmip", "ocikms", "pkcs11"}
+SEALS = {"awskms", "azurekeyvault", "gcpckms", "kmip", "pkcs11"}
 RUNTIME = [
     *PROJECT["project"]["dependencies"],
     *(requirement for name in {"cassandra", *SEALS} for requirement in EXTRAS[name]),

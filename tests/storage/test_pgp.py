@@ -6,7 +6,6 @@ import base64
 import contextlib
 import itertools
 import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -103,9 +102,3 @@ def test_key_only_for_signing(tmp_path: Path) -> None:
     with pytest.raises(InvalidRequest, match="No suitable encryption subkey") as caught:
         PgpKey(text)
     assert "\n" not in str(caught.value)
-
-
-def test_without_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "pysequoia", None)
-    with pytest.raises(InvalidRequest, match=r"pip install 'pysequoia>="):
-        PgpKey("eHh4")

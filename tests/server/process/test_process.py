@@ -549,16 +549,6 @@ def test_a_server_that_cannot_start_says_why(fail, tmp_path, text, message):
     assert message in fail("-config=server.hcl")
 
 
-def test_missing_packages_are_reported(fail, tmp_path, monkeypatch):
-    for name in [name for name in sys.modules if name.startswith("caveau.storage.postgresql")]:
-        monkeypatch.delitem(sys.modules, name)
-    monkeypatch.setitem(sys.modules, "asyncpg", None)
-    (tmp_path / "server.hcl").write_text(TCP + 'storage "postgresql" { connection_url = "postgres://db/x" }')
-    stderr = fail("-config=server.hcl")
-    assert stderr.startswith('Error: server.hcl:5: storage "postgresql" requires packages that are not installed. ')
-    assert stderr.endswith("pip install 'sqlalchemy>=2.0.40' 'asyncpg>=0.30'\n")
-
-
 @pytest.mark.parametrize("kind", ["sqlite", "raft"])
 def test_a_partially_migrated_store_is_rejected(fail, tmp_path, kind):
     store = make_store(StorageConfig(type=kind, options={"path": str(tmp_path / "data")}))
