@@ -7,11 +7,10 @@ from dataclasses import replace
 
 import pytest
 from caveau.tests.engines.pki.external_ca import ExternalCa
+from caveau.tests.engines.pki.test_revocation_across_issuers import Pki
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.support.released import V0_3, command
-
-from .changes.comparison import Api
-from .changes.test_certificates import Pki
 
 pytestmark = pytest.mark.heavy
 

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.support.released import NEWEST, V0_4, parameter, python
+from caveau.tests.server.identity.test_revoking_all_sessions import move_alias
+from caveau.tests.support.installation import Installation
+from caveau.tests.support.peers import CAVEAU
+from caveau.tests.support.released import NEWEST, V0_4, command, parameter
 from caveau.tests.support.waiting import until
-
-from .changes.comparison import CURRENT, Release
-from .changes.installation import Installation
-from .changes.test_revocation import move_alias
-from .changes.test_webhooks import WATCH
+from caveau.tests.support.webhooks import WATCH
 
 
 class User:
@@ -41,13 +40,13 @@ def prepare(api):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [parameter(V0_4)])
-def test_credentials_work_and_can_be_revoked_after_an_upgrade(releases, release, tmp_path):
+def test_credentials_work_and_can_be_revoked_after_an_upgrade(release, tmp_path):
     storage = 'storage "sqlite" { path = "$HOME/data" }'
-    old = Installation(Release(release, tuple(python(releases[release]))), tmp_path, storage)
+    old = Installation(tmp_path, storage, program=command(release))
     with old.running() as api:
         prepare(api)
         ann, bob = User(api, "ann"), User(api, "bob")
-    with Installation(Release(CURRENT), tmp_path, storage, old.token).running() as api:
+    with Installation(tmp_path, storage, old.token).running() as api:
         eve, kim = User(api, "eve"), User(api, "kim")
         assert ann.works(api) == {True}
         for user in (ann, eve):
@@ -59,11 +58,11 @@ def test_credentials_work_and_can_be_revoked_after_an_upgrade(releases, release,
 @pytest.mark.slow
 @pytest.mark.parametrize("release", [pytest.param(NEWEST, marks=pytest.mark.long)])
 @pytest.mark.parametrize("is_leader_upgraded", [False, True])
-def test_both_nodes_of_a_mixed_cluster_accept_and_reject_the_same(releases, release, tmp_path, is_leader_upgraded):
-    versions = [Release(release, tuple(python(releases[release]))), Release(CURRENT)]
+def test_both_nodes_of_a_mixed_cluster_accept_and_reject_the_same(release, tmp_path, is_leader_upgraded):
+    versions = [command(release), CAVEAU]
 
     def node(name, version, token=""):
-        return Installation(version, tmp_path / name, 'storage "raft" { path = "$HOME/data" }', token)
+        return Installation(tmp_path / name, 'storage "raft" { path = "$HOME/data" }', token, version)
 
     first = node("a", versions[is_leader_upgraded])
     with (
