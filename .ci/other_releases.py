@@ -19,12 +19,12 @@ from tempfile import TemporaryDirectory
 
 ROOT = Path(__file__).resolve().parents[1]
 TESTS = [
-    "tests/framework/host/test_library_parts.py",
+    "tests/common/host/test_library_parts.py",
     "tests/framework/clients/test_http_client.py",
     "tests/server/http",
     "tests/server/events",
     "tests/server/telemetry",
-    "tests/server/maintenance/snapshots/test_schedule.py",
+    "tests/server/snapshots/test_schedule.py",
     "tests/storage/test_sqlite.py",
     "tests/storage/raft/consensus/test_raft.py",
     "tests/storage/raft/test_cluster.py",

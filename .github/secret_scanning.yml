@@ -3,4 +3,4 @@ paths-ignore:
   - tests/storage/formats/**
   - tests/differential/**
   - tests/server/sys/test_loggers.py
-  - tests/server/telemetry/logs/test_logs.py
+  - tests/common/logs/test_logs.py

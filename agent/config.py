@@ -7,8 +7,8 @@ import signal
 from typing import TYPE_CHECKING
 
 from ..cli.client_settings import DEFAULT_TIMEOUT_SECONDS
-from ..framework.formats.hcl import Value
-from ..framework.records import record_class
+from ..common.formats.hcl import Value
+from ..common.records import record_class
 from ..server.config import ListenerConfig, ServerConfig, TelemetryConfig
 from ..server.config.directives import directive
 from ..server.config.values import FLAG, INTEGER, NATURAL, SECONDS, STRINGS, TEXT, Kind, choice, to_plain

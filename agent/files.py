@@ -8,11 +8,11 @@ import stat
 import sys
 from pathlib import Path
 
-from ..framework.host.files import write_private
-from ..framework.host.owners import resolve_owner
+from ..common.host.directories import open_directory
+from ..common.host.files import write_private
+from ..common.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
-from .program.directories import open_directory
 from .template import TemplateError
 
 _DEFAULT_MODE = 0o644

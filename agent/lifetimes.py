@@ -7,7 +7,7 @@ import secrets
 import time
 from typing import NamedTuple
 
-from ..server.telemetry.logs.logs import values
+from ..common.logs.logs import values
 
 _log = logging.getLogger("caveau.agent")
 _JITTER_FRACTION = 0.1  # in both directions, so that many agents do not send requests at the same time

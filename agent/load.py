@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Any
 
-from ..framework.formats.hcl import Block, HclError, parse
+from ..common.formats.hcl import Block, HclError, parse
 from ..server.config import ConfigError, ListenerConfig, ServerConfig, TelemetryConfig, ignored_directives
 from ..server.config.blocks import BlockReader, with_location, with_lower_names
 from ..server.config.ignored_directives import IgnoredDirectives

@@ -9,8 +9,8 @@ from math import inf
 from threading import Event
 
 from ..cli.client import APIError, Client, ClientError
-from ..framework.backoff import Backoff
-from ..server.telemetry.logs.logs import values
+from ..common.backoff import Backoff
+from ..common.logs.logs import values
 from .config import AutoAuthConfig
 from .errors import format_error
 from .lifetimes import (

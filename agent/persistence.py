@@ -15,9 +15,9 @@ from pathlib import Path
 from threading import Event
 from typing import Any
 
-from ..framework.host.files import write_private
+from ..common.host.files import write_private
+from ..common.logs.logs import values
 from ..server.config import ConfigError
-from ..server.telemetry.logs.logs import values
 from .config import PersistConfig
 from .errors import format_error
 from .methods import NoCredentials

@@ -10,11 +10,11 @@ from threading import Event, Thread
 from typing import Any, NamedTuple, Protocol
 
 from ..cli.client import APIError, Client, ClientError
+from ..common.backoff import Backoff
+from ..common.formats.globs import matches
+from ..common.logs.logs import values
 from ..common.text import NOT_TEXT_MESSAGE
-from ..framework.backoff import Backoff
-from ..framework.formats.globs import matches
 from ..server.config import ConfigError
-from ..server.telemetry.logs.logs import values
 from .certificates import PemBundle
 from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, TemplatesConfig
 from .errors import format_error

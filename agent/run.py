@@ -16,12 +16,12 @@ from ..cli.client import Client
 from ..cli.client_settings import Settings
 from ..cli.reverse_proxy import proxy_headers
 from ..cli.transport import DEFAULT_ADDRESS, TLS, TransportError, parse_address
+from ..common.host import memory
+from ..common.host.systemd import notify_systemd
+from ..common.logs import logs
 from ..framework.clients import resolver
-from ..framework.host import memory
-from ..framework.host.systemd import notify_systemd
 from ..server.config import ConfigError
 from ..server.process.os_integration import pid_file, set_limits, set_process_title, start_logging
-from ..server.telemetry.logs import logs
 from .config import AgentConfig, VaultConfig
 from .login import Login, LoginFailed
 from .persistence import FilePersistence, Persistence

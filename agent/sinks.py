@@ -10,9 +10,9 @@ from pathlib import Path
 
 from ..cli.client import Client
 from ..common import durations
-from ..framework.host.files import write_private
+from ..common.host.files import write_private
+from ..common.logs.logs import values
 from ..server.config import ConfigError
-from ..server.telemetry.logs.logs import values
 from .config import SinkConfig
 
 _log = logging.getLogger("caveau.agent.sink")

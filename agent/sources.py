@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from ..cli.client import APIError, Client, ClientError
-from ..framework.host.paths import exists
+from ..common.host.paths import exists
+from ..common.logs.logs import values
 from ..server.config import ConfigError
-from ..server.telemetry.logs.logs import values
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination, read_regular_file
 from .held_secret import HeldSecret, SecretNotFound, read_secret

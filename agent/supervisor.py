@@ -12,7 +12,7 @@ from queue import SimpleQueue
 from threading import Event, RLock, Thread
 from typing import Protocol
 
-from ..server.telemetry.logs.logs import values
+from ..common.logs.logs import values
 from .errors import format_error
 from .inheritance import InheritedInput, InheritedSignals, check_environment, foreground_group
 from .process_tree import ProcessTree, is_in_group, send_signal

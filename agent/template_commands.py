@@ -9,7 +9,7 @@ import subprocess
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ..server.telemetry.logs.logs import values
+from ..common.logs.logs import values
 from .errors import format_error
 
 _log = logging.getLogger("caveau.agent.template")

@@ -10,8 +10,8 @@ from collections.abc import Callable, Collection, Mapping
 from dataclasses import fields
 from typing import Any
 
+from ..common.errors import CaveauError, InvalidRequest
 from ..framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ..framework.errors import CaveauError, InvalidRequest
 from ..framework.messages import NOTHING
 from ..framework.settings import Settings
 from ..framework.stored_record import tuples

@@ -14,14 +14,14 @@ from urllib.parse import quote, urlsplit
 
 import orjson
 
+from ..common.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
+from ..common.records import record_class
 from ..framework import Auth, Context, Field, Params, Request, Response, delete, list_, read, update
 from ..framework.clients.http_client import HttpClient, TransportError
 from ..framework.clients.retries import Retries
-from ..framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable, UnsupportedPath
 from ..framework.listing import list_response
 from ..framework.messages import Advice
 from ..framework.params import PageParams
-from ..framework.records import record_class
 from ..framework.token_params import TokenParams
 from ..framework.toolkit.stored_config import KEY, ReadableConfig, check_url
 from ..framework.wire import ANY_CASE

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 
 import orjson
 
+from ..common.errors import existing
 from ..framework import Engine, Field, Params, Request, delete, list_, read, update
-from ..framework.errors import existing
 from ..framework.listing import list_recursive, recursive_list_response
 from ..framework.params import PageParams
 from ..framework.storage import ReadView

@@ -7,8 +7,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ..framework.errors import InvalidRequest
-from ..framework.records import record_class
+from ..common.errors import InvalidRequest
+from ..common.records import record_class
 from ..framework.wire import COMMA_STRINGS, Wire
 
 _DEFAULT = "default"

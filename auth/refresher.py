@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
+from ..common.clock import Clock
+from ..common.errors import CaveauError
 from ..framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS
-from ..framework.clock import Clock
 from ..framework.concurrency import tasks
-from ..framework.errors import CaveauError
 from ..framework.problems import Job
 
 

@@ -24,14 +24,14 @@ from typing import Annotated, Any, ClassVar, Generic, Self, TypeVar, cast
 
 import orjson
 
+from ..common.errors import InvalidRequest, existing
+from ..common.records import record_class
 from ..framework import Auth, Engine, Field, Params, Request, delete, list_, read
-from ..framework.errors import InvalidRequest, existing
 from ..framework.listing import list_response
 from ..framework.memo import Memo
 from ..framework.messages import NOTHING
 from ..framework.overrides import reject_skipped_overrides
 from ..framework.params import PageParams
-from ..framework.records import record_class
 from ..framework.settings import Settings
 from ..framework.storage import ReadView
 from ..framework.stored_record import from_stored, tuples

@@ -1,5 +1,6 @@
 """The public API for auth methods (entry point group ``caveau.auth``). It includes all of ``caveau.framework``."""
 
+from ..common.errors import InvalidCredentials
 from ..framework import (
     AS_SENT,
     LOWER_NAME,
@@ -45,7 +46,6 @@ from ..framework import (
     update,
 )
 from ..framework.accounts import IssuedInternal
-from ..framework.errors import InvalidCredentials
 from ..framework.leniency import is_compared_with_vault, vault_would_reject
 from ..framework.token_params import TokenParams, TokenSettings
 from .account_uids import is_same_account, new_uid, token_uid

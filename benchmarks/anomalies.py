@@ -25,7 +25,7 @@ from statistics import median
 
 import psutil
 from caveau.benchmarks.traffic import START, Case, Traffic
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.server.audit.anomalies.access import Access
 from caveau.server.audit.anomalies.detector import PERIOD_SECONDS, Detector, Finding, detect_anomalies
 

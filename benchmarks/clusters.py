@@ -22,7 +22,7 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
-from caveau.framework.host.optional_packages import extra
+from caveau.common.host.optional_packages import extra
 
 with extra("benchmarks", "a benchmark"):
     import requests

@@ -21,7 +21,7 @@ from dataclasses import replace
 from pathlib import Path
 from statistics import median
 
-from caveau.server.process.dev_certificates import write_certificates
+from caveau.server.process.dev.certificates import write_certificates
 from clusters import Cluster
 from load import alternating
 from machine import describe_machine, stolen_seconds

@@ -16,7 +16,7 @@ from dataclasses import dataclass, field, replace
 from http.client import HTTPConnection, HTTPSConnection
 from pathlib import Path
 
-from caveau.framework.host.optional_packages import extra
+from caveau.common.host.optional_packages import extra
 from caveau.lab.links import free_port as free_port
 
 with extra("benchmarks", "a benchmark"):

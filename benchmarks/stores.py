@@ -23,7 +23,7 @@ from statistics import median, quantiles
 from time import perf_counter
 
 import pytest
-from caveau.framework.host.optional_packages import MissingExtra
+from caveau.common.host.optional_packages import MissingExtra
 from caveau.framework.storage import Batch, Physical
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore

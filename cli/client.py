@@ -193,7 +193,7 @@ class Client:
             response = self._send_with_retries(method, url, headers, content)
             if response.status != 400 or _KV_UPGRADE_ERROR not in response.body:
                 return response
-            from ..framework.backoff import Backoff
+            from ..common.backoff import Backoff
 
             failures += 1
             if (delay := Backoff(*_KV_UPGRADE_BACKOFF_SECONDS).delay(failures)) > remaining_seconds:
@@ -470,7 +470,7 @@ def retry_delay(failures: int, retry_after: str = "", max_retry_after: float = _
     """
     import random
 
-    from ..framework.backoff import retry_after_seconds  # few commands retry
+    from ..common.backoff import retry_after_seconds  # few commands retry
 
     backoff = failures * random.uniform(1.0, 1.5)  # noqa: S311 - jitter needs no secrecy
     return max(backoff, min(retry_after_seconds(retry_after) or 0.0, max_retry_after))

@@ -9,7 +9,7 @@ from typing import Any
 import yaml
 
 from ..framework.formats import yamltext
-from ..server.maintenance.apply.documents import Loader, whitespace_advice
+from ..server.apply.documents import Loader, whitespace_advice
 from . import files, terminal
 from .errors import CommandError
 

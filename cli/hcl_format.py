@@ -8,7 +8,7 @@ from __future__ import annotations
 import re
 from typing import NamedTuple
 
-from ..framework.formats import hcl
+from ..common.formats import hcl
 
 _TOKEN = re.compile(
     r"""(?P<space>[ \t\r]+)

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from copy import copy
 from typing import Any, TypeVar
 
-from ..server.maintenance.apply.api import Api, ApiError
+from ..server.apply.api import Api, ApiError
 from .client import APIError, Client, ClientError, response_data, retry_delay
 from .connections import ConnectionPool
 

@@ -23,7 +23,7 @@ def open_output(path: str) -> Iterator[IO[bytes]]:
     Symbolic links are followed. For pipes, devices and standard output (also as ``-``), the contents are copied
     instead. Raises OSError on failure.
     """
-    from ..framework.host.files import sync  # imported lazily, because few commands need that package
+    from ..common.host.files import sync  # imported lazily, because few commands need that package
 
     destination = 1 if path == "-" else _resolve_destination(path)
     if isinstance(destination, str) and os.path.exists(destination):
@@ -80,7 +80,7 @@ def _create_temporary(destination: str | int, path: str) -> IO[bytes]:
 
 def _try_replace(destination: str | int, temporary: IO[bytes]) -> bool:
     """Rename ``temporary`` over ``destination``, keeping its mode and owner. Return False if it must be copied."""
-    from ..framework.host.files import replace_durably
+    from ..common.host.files import replace_durably
 
     if isinstance(destination, int) or os.path.dirname(temporary.name) != os.path.dirname(destination):
         return False

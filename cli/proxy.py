@@ -19,7 +19,7 @@ def proxy_for(address: Address) -> Proxy | None:
         return None
     url = environment.lookup("PROXY_ADDR") or environment.lookup("HTTP_PROXY")
     if not url and not address.is_loopback and f"{address.scheme}_proxy" in map(str.lower, os.environ):
-        from ..framework.clients.proxies import proxy_for_url  # slow to import
+        from ..common.proxies import proxy_for_url  # slow to import
 
         url = proxy_for_url(address.text, like_go=True)
     return _parse_proxy(url) if url else None

@@ -218,7 +218,7 @@ def _serve_configured(config: ServerConfig, signals: Signals, addresses: list[st
             code = serve(config, signals, early_sockets)
     finally:
         if code and config.notify.urls:
-            from ..server.process.notifications.notifier import notify_of_exit
+            from ..server.notifications.notifier import notify_of_exit
 
             notify_of_exit(config)
     return code
@@ -243,7 +243,7 @@ def _serve_dev(
 ) -> int:
     """Run a dev server at ``address`` with the options from the ``-dev-*`` flags, and return its exit code."""
     from ..server.config import check
-    from ..server.process.dev import CA_FILE, DevOptions, dev_config
+    from ..server.process.dev.dev import CA_FILE, DevOptions, dev_config
     from ..server.process.process import run as serve
 
     if flags.get_bool("dev-control") and (
@@ -273,14 +273,14 @@ def _serve_dev(
         config = check(config, unseals_itself=not flags.get_bool("dev-skip-init"))
         peers: list[ServerConfig] = []
         if flags.get_bool("dev-three-node"):
-            from ..server.process.dev_cluster import node_configs
+            from ..server.process.dev.cluster import node_configs
 
             directory = cleanup.enter_context(tempfile.TemporaryDirectory(prefix="caveau-cluster-"))
             config, *peers = map(check, node_configs(config, Path(directory)))
         if persist:
             _create_private_directory(persist)
         if tls:
-            from ..server.process.dev_certificates import write_certificates
+            from ..server.process.dev.certificates import write_certificates
 
             write_certificates(tls, address, tuple(flags.get_strings("dev-tls-san")))
         options = DevOptions(

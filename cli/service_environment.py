@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
-from ..framework.host.systemd import expand_unit_name
+from ..common.host.systemd import expand_unit_name
 from . import terminal
 
 _CONFIG_FILE = Path("/etc/caveau/caveau.hcl")

@@ -41,7 +41,7 @@ def stored_token() -> str:
 
 def store(token: str) -> None:
     """Store ``token``. The file is replaced atomically, and only its owner can read it."""
-    from ..framework.host.files import write_private  # imported lazily, because few commands need that package
+    from ..common.host.files import write_private  # imported lazily, because few commands need that package
 
     if helper := _helper_path():
         _run_helper(helper, "store", token)

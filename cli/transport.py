@@ -94,7 +94,7 @@ class TLS(NamedTuple):
 
     def _explain_load_error(self, error: Exception) -> object:
         """Explain why the TLS files could not be loaded, in more detail than OpenSSL's error."""
-        from ..framework.tls.trust import diagnose_pem_file
+        from ..common.trust import diagnose_pem_file
 
         if not isinstance(error, ssl.SSLError):
             return error
@@ -157,7 +157,7 @@ class _TLSConnection(Connection):
         try:
             super().connect()
         except ssl.SSLCertVerificationError:
-            from ..framework.tls.trust import accept_short_wildcards
+            from ..common.trust import accept_short_wildcards
 
             if not (self.tls and accept_short_wildcards(self.tls, self.server_name)):
                 raise

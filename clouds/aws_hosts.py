@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import re
 
-from ..framework.errors import InvalidRequest
-from ..framework.records import record_class
+from ..common.errors import InvalidRequest
+from ..common.records import record_class
 
 
 @record_class(frozen=True, slots=True)

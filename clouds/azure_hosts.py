@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from urllib.parse import urlsplit
 
-from ..framework.errors import InvalidRequest
-from ..framework.records import record_class
+from ..common.errors import InvalidRequest
+from ..common.records import record_class
 
 
 @record_class(frozen=True, slots=True)

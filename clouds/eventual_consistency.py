@@ -10,8 +10,8 @@ import logging
 
 import orjson
 
+from ..common.errors import CaveauError
 from ..framework.engine import Engine
-from ..framework.errors import CaveauError
 from ..framework.messages import Intent, Lease, Request
 from ..framework.storage import View
 from ..framework.stored_record import from_stored

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, TypeVar
 
 import orjson
 
-from ..framework.errors import CaveauError, InvalidRequest
+from ..common.errors import CaveauError, InvalidRequest
 from ..framework.messages import Intent, Request, Trial
 from ..framework.storage import ReadView, View
 from ..framework.toolkit.schedules import AutomatedRotation

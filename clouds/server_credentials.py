@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from typing import Final, Literal
 from urllib.parse import urlsplit
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 from .aws_hosts import is_service_host
 from .azure_hosts import is_microsoft
 

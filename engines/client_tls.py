@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import ssl
 
-from ..framework.errors import InvalidRequest
-from ..framework.tls.trust import client_context, load_certificate_chain
+from ..common.errors import InvalidRequest
+from ..common.trust import client_context, load_certificate_chain
 
 
 def tls_context(trusted: str, setting: str, *, insecure: bool = False, client: str = "") -> ssl.SSLContext:

@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 import orjson
 
+from ..common.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ..framework.engine import Engine
-from ..framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ..framework.messages import Request, Response
 from ..framework.params import Field, Params
 from ..framework.routes import delete, list_, read, update

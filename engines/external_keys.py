@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import Prehashed
 from cryptography.hazmat.primitives.serialization import load_der_public_key
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 from ..framework.external_keys import ExternalKey, Padding
 
 

@@ -16,10 +16,10 @@ import uuid
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple, TypeAlias
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
+from ..common.formats.go_dates import format_go_time
+from ..common.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 from ..framework.formats.base64text import strip_file_text
-from ..framework.formats.go_dates import format_go_time
-from ..framework.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 
 _MAX_TEMPLATE_LENGTH = 4096
 _MAX_FUNCTION_RESULT_LENGTH = 4096

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any, ClassVar, Generic, TypeVar, cast
 
+from ..common.errors import InvalidRequest, existing
 from ..framework import Engine, Field, Params, Request, delete, list_, read
-from ..framework.errors import InvalidRequest, existing
 from ..framework.listing import list_response
 from ..framework.params import PageParams
 from ..framework.settings import Settings

@@ -12,12 +12,12 @@ from typing import Annotated, Any
 import orjson
 
 from ..common.durations import format_duration
+from ..common.errors import InvalidRequest, existing
+from ..common.records import record_class
 from ..framework import Engine, Field, Params, ReadView, Request, Response, delete, list_, read, update
-from ..framework.errors import InvalidRequest, existing
 from ..framework.leniency import vault_would_reject
 from ..framework.listing import list_response
 from ..framework.params import PageParams
-from ..framework.records import record_class
 from ..framework.stored_record import from_stored, to_stored
 from ..framework.totp import (
     ALGORITHMS,

@@ -1,4 +1,4 @@
-"""Everything needed to write a secrets engine. This package imports no other part of Caveau.
+"""Everything needed to write a secrets engine. Of Caveau, this package imports only ``common``.
 
 An engine is a class of routes (``Engine``, ``read``, ``update``, ...) with typed parameters (``Params``, ``Field``). It
 accesses storage through a ``View``. ``__all__`` is the public API for the entry point group ``caveau.engines``.
@@ -10,14 +10,22 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
+    from ..common.errors import (
+        CaveauError,
+        InvalidRequest,
+        MultipleErrors,
+        NotFound,
+        PermissionDenied,
+        Unavailable,
+        existing,
+    )
+    from ..common.records import dataclass, record_class
     from .engine import Context, Engine, System
-    from .errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, PermissionDenied, Unavailable, existing
     from .leases import recover, renew, revoke
     from .listing import list_response
     from .memo import Memo
     from .messages import AS_SENT, Auth, Intent, Lease, Request, Response
     from .params import Field, NoParams, PageParams, Params
-    from .records import dataclass, record_class
     from .repair import RepairRules
     from .routes import delete, head, list_, patch, read, route, scan, update
     from .settings import Settings
@@ -34,20 +42,20 @@ __all__ = [
 ]  # fmt: skip
 
 _NAMES_BY_MODULE = {
-    "engine": "Context Engine System",
-    "errors": "CaveauError InvalidRequest MultipleErrors NotFound PermissionDenied Unavailable existing",
-    "leases": "recover renew revoke",
-    "listing": "list_response",
-    "memo": "Memo",
-    "messages": "AS_SENT Auth Intent Lease Request Response",
-    "params": "Field NoParams PageParams Params",
-    "records": "dataclass record_class",
-    "repair": "RepairRules",
-    "routes": "delete head list_ patch read route scan update",
-    "settings": "Settings",
-    "storage": "ReadView View",
-    "stored_record": "later_field",
-    "wire": "LOWER_NAME name_wire",
+    ".engine": "Context Engine System",
+    "..common.errors": "CaveauError InvalidRequest MultipleErrors NotFound PermissionDenied Unavailable existing",
+    ".leases": "recover renew revoke",
+    ".listing": "list_response",
+    ".memo": "Memo",
+    ".messages": "AS_SENT Auth Intent Lease Request Response",
+    ".params": "Field NoParams PageParams Params",
+    "..common.records": "dataclass record_class",
+    ".repair": "RepairRules",
+    ".routes": "delete head list_ patch read route scan update",
+    ".settings": "Settings",
+    ".storage": "ReadView View",
+    ".stored_record": "later_field",
+    ".wire": "LOWER_NAME name_wire",
 }
 
 if not TYPE_CHECKING:
@@ -56,7 +64,7 @@ if not TYPE_CHECKING:
         """Import a public name or a module on first use, so that a client can use a helper without loading the API."""
         for module, names in _NAMES_BY_MODULE.items():
             if name in names.split():
-                return globals().setdefault(name, getattr(import_module(f".{module}", __name__), name))
+                return globals().setdefault(name, getattr(import_module(module, __name__), name))
         try:
             return import_module(f".{name}", __name__)
         except ModuleNotFoundError as error:

@@ -13,9 +13,9 @@ from importlib import import_module
 from importlib.util import find_spec
 from typing import Any, Protocol, TypeVar, cast
 
-from .clock import parse_rfc3339
-from .errors import InvalidRequest
-from .records import record_class
+from ..common.clock import parse_rfc3339
+from ..common.errors import InvalidRequest
+from ..common.records import record_class
 from .storage import View
 
 T = TypeVar("T")

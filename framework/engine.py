@@ -17,10 +17,11 @@ from contextlib import AbstractAsyncContextManager
 from dataclasses import field
 from typing import Any, ClassVar, Protocol, TypeVar, runtime_checkable
 
+from ..common.backoff import Backoff
+from ..common.clock import Clock, SystemClock, as_clock
+from ..common.errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ..common.records import record_class
 from .adoption import NewMount, OldMount, find_adopt_function
-from .backoff import Backoff
-from .clock import Clock, SystemClock, as_clock
-from .errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
 from .external_keys import ExternalKey
 from .leases import LeaseKind, kinds
 from .messages import Auth, Client, Intent, Lease, Request, Response, WrapInfo
@@ -29,7 +30,6 @@ from .misspellings import reject_misspelled_restrictions
 from .params import Params
 from .problems import Job, Problems
 from .recent_cache import SHORT_IDLE_SECONDS, RecentCache
-from .records import record_class
 from .repair import RepairRules
 from .routes import METHODS, Declaration, Route, captures
 from .server_files import NO_FILES, ServerFiles

@@ -18,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from .records import record_class
+from ..common.records import record_class
 from .routes import Handler, marker
 
 

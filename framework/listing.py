@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from .errors import existing
+from ..common.errors import existing
 from .messages import Request
 from .params import PageParams
 from .storage import Physical, ReadView

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequenc
 from dataclasses import field
 from typing import Any, Final, Protocol, TypeAlias, TypeVar
 
-from .records import record_class
+from ..common.records import record_class
 from .storage import View
 
 T = TypeVar("T")

@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import NamedTuple
 from weakref import WeakValueDictionary
 
-from .records import record_class
+from ..common.records import record_class
 
 Labels = tuple[tuple[str, str], ...]
 """Sorted by name."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from itertools import islice
 from typing import Any
 
-from .errors import InvalidRequest
+from ..common.errors import InvalidRequest
 from .params import Params, Spec
 from .wire import LIMITS
 

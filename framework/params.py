@@ -22,9 +22,9 @@ from collections.abc import Callable, Iterable, Mapping
 from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Self, dataclass_transform
 
-from .errors import CaveauError, InvalidRequest
+from ..common.errors import CaveauError, InvalidRequest
+from ..common.records import record_class
 from .messages import Advice
-from .records import record_class
 from .wire import (
     ANY_CASE,
     BOOL,

@@ -14,8 +14,8 @@ from contextlib import AbstractContextManager, contextmanager
 from functools import partial
 from typing import Final, NamedTuple
 
-from .clock import system_time
-from .errors import CaveauError, forget_traceback
+from ..common.clock import system_time
+from ..common.errors import CaveauError, forget_traceback
 from .problem_kinds import KINDS
 
 _log = logging.getLogger("caveau.server.problems")

@@ -1,6 +1,6 @@
 """How an engine or auth method declares which of its entries a repair may take from a snapshot without asking.
 
-``server/maintenance/integrity/engine.py`` has the rule.
+``server/repair/engine.py`` has the rule.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from enum import Enum, StrEnum, auto
 
-from .records import record_class
+from ..common.records import record_class
 from .storage import ReadView, View
 
 

@@ -23,8 +23,8 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Literal, TypeVar
 
+from ..common.records import record_class
 from .params import Params, Spec
-from .records import record_class
 
 Loss = Literal["nothing", "details", "data"]
 Handler = TypeVar("Handler", bound=Callable[..., Awaitable[Any]])

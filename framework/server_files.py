@@ -11,9 +11,9 @@ from collections.abc import Iterable, Mapping
 from pathlib import PurePath
 from typing import Final
 
+from ..common.errors import InvalidRequest
 from ..common.text import NOT_TEXT_MESSAGE, decode_file_text
-from .errors import InvalidRequest
-from .tls.trust import certificates_in, read_certificates
+from ..common.trust import certificates_in, read_certificates
 
 _log = logging.getLogger(__name__)
 _MAX_FILE_BYTES = 1 << 20

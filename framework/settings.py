@@ -20,9 +20,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Self
 
+from ..common.records import record_class
 from .messages import NOTHING
 from .params import Params, Spec, specs_of
-from .records import record_class
 from .stored_record import StoredRecord
 
 

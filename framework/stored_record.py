@@ -21,10 +21,10 @@ from typing import Any, Final, Self, TypeVar
 
 import orjson
 
-from .errors import StoredByNewer
+from ..common.errors import StoredByNewer
+from ..common.records import record_class
 from .formats import jsontext
 from .params import Params
-from .records import record_class
 
 T = TypeVar("T")
 

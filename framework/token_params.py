@@ -19,11 +19,11 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Self
 
-from .errors import InvalidRequest
-from .formats.cidr import address_in, check_cidrs, format_cidrs
+from ..common.errors import InvalidRequest
+from ..common.formats.cidr import address_in, check_cidrs, format_cidrs
+from ..common.records import record_class
 from .messages import NOTHING, Auth
 from .params import Field, Params
-from .records import record_class
 from .stored_record import from_stored, later_field, tuples
 from .vault_types import empty_item_problem, no_problem
 from .wire import COMMA_STRINGS, LIMITS, PAIRS, SECONDS

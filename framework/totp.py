@@ -11,10 +11,10 @@ import secrets
 from collections.abc import Sequence
 from urllib.parse import parse_qsl, quote, unquote, urlencode, urlsplit
 
-from .errors import InvalidRequest
+from ..common.errors import InvalidRequest
+from ..common.records import record_class
 from .formats.protobuf import Message, field
 from .messages import Response
-from .records import record_class
 
 ALGORITHMS = ("SHA1", "SHA256", "SHA512")
 DIGITS = (6, 8)

@@ -14,7 +14,7 @@ from math import inf
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
-from .errors import CaveauError, forget_traceback
+from ..common.errors import CaveauError, forget_traceback
 
 if TYPE_CHECKING:
     from .messages import Trial

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 import re
 
-from .formats import hcl
+from ..common.formats import hcl
 from .leniency import is_compared_with_vault, vault_would_reject
 from .vault_types import duration_problem
 

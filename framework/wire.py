@@ -12,10 +12,10 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from ..common.booleans import BOOLEANS
+from ..common.clock import parse_rfc3339
 from ..common.durations import SECOND, check_range, parse_nanoseconds
-from .clock import parse_rfc3339
+from ..common.records import record_class
 from .formats.jsontext import dumps, loads
-from .records import record_class
 
 
 @record_class(frozen=True, slots=True)

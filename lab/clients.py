@@ -14,7 +14,7 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import NamedTuple
 
-from ..framework.errors import StoreError
+from ..common.errors import StoreError
 from ..storage.raft.driver import Driver
 from ..storage.raft.interface import Configuration, Overloaded, Server
 from .experiments.run import STAGES

@@ -128,7 +128,7 @@ _FLAGS = (
 
 def lab(run: Invocation) -> int:
     """Validate the flags, and run an experiment, a comparison or a latency study."""
-    from ..framework.host.optional_packages import MissingExtra
+    from ..common.host.optional_packages import MissingExtra
 
     if run.flags.get_bool("search"):
         from .search_command import run_search

@@ -10,7 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from math import inf
 from pathlib import Path
 
-from ..framework.host.optional_packages import extra
+from ..common.host.optional_packages import extra
 from .experiments.language import parse_experiment
 from .prediction import quantile
 from .simulation.world import silenced_nodes, simulate_run

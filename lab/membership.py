@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Mapping
 from contextlib import suppress
 
-from ..framework.errors import StoreError
+from ..common.errors import StoreError
 from ..storage.raft.interface import MembershipRefused, Server
 from .traced_raft import TracedDriver
 

@@ -11,7 +11,7 @@ from io import StringIO
 from pathlib import Path
 from typing import Any
 
-from ..framework.host.optional_packages import extra
+from ..common.host.optional_packages import extra
 
 with extra("lab", "a picture"):
     import matplotlib as mpl

@@ -19,7 +19,7 @@ from typing import Any, Self
 
 import uvloop
 
-from ..framework.errors import StoreError
+from ..common.errors import StoreError
 from ..server.cluster.certificates import ClusterCa, TlsContexts
 from ..storage.raft.consensus.timeouts import Timeouts
 from ..storage.raft.interface import MembershipRefused

@@ -12,7 +12,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
-from ..framework.errors import ClientGone
+from ..common.errors import ClientGone
 from ..framework.messages import Request
 
 CHECK_INTERVAL_SECONDS = 3.0

@@ -8,9 +8,9 @@ from contextlib import nullcontext, suppress
 from dataclasses import replace
 from typing import Annotated, Any, cast
 
+from ..common.errors import CaveauError, InvalidRequest, NeedsLeader, Unavailable, UnsupportedOperation
 from ..framework.concurrency.tasks import Group, cancel_and_wait, wait_at_most
 from ..framework.engine import Context, Engine
-from ..framework.errors import CaveauError, InvalidRequest, NeedsLeader, Unavailable, UnsupportedOperation
 from ..framework.formats.protobuf import Empty
 from ..framework.leases import renew, revoke
 from ..framework.messages import Auth, Lease, Request, Response

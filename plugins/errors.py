@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ..framework.errors import CaveauError, Unavailable
+from ..common.errors import CaveauError, Unavailable
 
 
 class PluginNotStarted(Unavailable):

@@ -12,7 +12,7 @@ import hashlib
 import os
 import sys
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 from .spec import PluginSpec
 
 _CHUNK_BYTES = 1 << 20

@@ -20,10 +20,10 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from .. import VAULT_VERSION
-from ..framework.clock import system_datetime
-from ..framework.records import record_class
+from ..common.clock import system_datetime
+from ..common.records import record_class
+from ..common.trust import load_certificate_chain
 from ..framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
-from ..framework.tls.trust import load_certificate_chain
 from .errors import PluginNotStarted
 from .spec import Kind, PluginSpec
 

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from uuid import uuid4
 
+from ..common.errors import CaveauError, Unavailable
 from ..framework.concurrency.tasks import Group, cancel_and_wait
-from ..framework.errors import CaveauError, Unavailable
 from ..framework.formats.protobuf import Empty
 from . import rpc
 from .errors import MethodNotImplemented, PluginFailed

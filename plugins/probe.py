@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from ..framework.errors import CaveauError
+from ..common.errors import CaveauError
+from ..common.records import record_class
 from ..framework.formats.protobuf import Empty
-from ..framework.records import record_class
 from .errors import MethodNotImplemented
 from .instance import PluginInstance
 from .process import ProcessPool

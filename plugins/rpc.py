@@ -16,7 +16,7 @@ from weakref import WeakSet
 
 from hpack import NeverIndexedHeaderTuple
 
-from ..framework.errors import CaveauError, forget_traceback
+from ..common.errors import CaveauError, forget_traceback
 from ..framework.formats.protobuf import Message
 from .http2 import Connection, Headers, Stream
 from .proto import Method, RequestT, ResponseT

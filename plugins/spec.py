@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Literal, TypeAlias
 
-from ..framework.records import record_class
+from ..common.records import record_class
 
 Kind: TypeAlias = Literal["secret", "auth", "database"]
 

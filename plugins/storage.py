@@ -16,8 +16,8 @@ from collections import deque
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
 
+from ..common.errors import CaveauError, Unavailable
 from ..framework.engine import System
-from ..framework.errors import CaveauError, Unavailable
 from ..framework.storage import View
 from ..framework.toolkit.hosted import WAL_PREFIX
 from . import rpc

@@ -8,8 +8,8 @@ from __future__ import annotations
 import orjson
 
 from .. import VAULT_VERSION
+from ..common.errors import CaveauError
 from ..framework.engine import System
-from ..framework.errors import CaveauError
 from ..framework.formats.protobuf import Empty, Timestamp
 from .errors import error_text
 from .proto import Method, backend, host, to_nanoseconds, to_seconds

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import orjson
 
-from ..framework.errors import (
+from ..common.errors import (
     CaveauError,
     InvalidRequest,
     MultipleErrors,

@@ -20,9 +20,16 @@ _NOTICE = "scripts/routes.py generates this file from the routes."
 Group = type[RouteGroup]
 
 
-def find_groups(package: str) -> list[Group]:
-    """Return the route groups in a package of the server, without those that are only a base class of another."""
-    modules = [import_module(module_name(path)) for path in files([f"server/{package}/"])]
+def _mount_of(path: str) -> str:
+    """Return the mount that the route groups in a file of the server serve, or an empty string if it can have none."""
+    if path.startswith("server/identity/") and not path.endswith("/sys_routes.py"):
+        return "identity"
+    return "sys" if path.startswith("server/sys/") or path.endswith("routes.py") else ""
+
+
+def find_groups(mount: str) -> list[Group]:
+    """Return the route groups of ``sys`` or ``identity``, without those that are only a base class of another."""
+    modules = [import_module(module_name(path)) for path in files(["server/"]) if _mount_of(path) == mount]
     groups = [
         value
         for module in modules

@@ -17,11 +17,11 @@ from caveau.server.telemetry.exposition import _TIMING_ALIASES
 
 ROOT = Path(__file__).resolve().parents[1]
 DESCRIPTIONS_PATH = "tests/docs/metrics.toml"
-_PACKAGES = ("auth", "clouds", "engines", "framework", "plugins", "server", "storage")
+_PACKAGES = ("auth", "clouds", "common", "engines", "framework", "plugins", "server", "storage")
 _METHOD_TYPES = {"timing": "summary", "observe": "summary", "counter": "counter", "count": "counter", "gauge": "gauge"}
 _UNKNOWN = "*"
 """Stands for a value that is known only at run time."""
-_FORWARDING_MODULES = ("server/maintenance/problems.py", "server/process/workers/pool.py", "server/sys/base.py")
+_FORWARDING_MODULES = ("server/problems/problems.py", "server/process/workers/pool.py", "server/sys/base.py")
 """These record metrics that are named elsewhere: in ``KINDS``, in a worker process, or in ``@measured``."""
 _ARGUMENTS = {"server/sys/object_counts.py": {"labels": {"cluster", "namespace"}}}
 """The labels that a module receives from its callers."""

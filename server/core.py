@@ -13,10 +13,8 @@ from time import perf_counter
 from typing import TYPE_CHECKING
 
 from .. import VAULT_VERSION
-from ..framework import Response
-from ..framework.clock import Clock, as_clock
-from ..framework.concurrency import tasks
-from ..framework.errors import (
+from ..common.clock import Clock, as_clock
+from ..common.errors import (
     NotActive,
     NotFound,
     Sealed,
@@ -25,6 +23,8 @@ from ..framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ..framework import Response
+from ..framework.concurrency import tasks
 from ..framework.storage import LockedStore, Physical
 from ..storage.barrier import Barrier
 from ..storage.seals.group import SealGroup, ServerSeal
@@ -35,7 +35,7 @@ from .audit import Broker
 from .clock.server_clock import ServerClock
 from .cluster.role import Role
 from .installation import BUILD_DATE, read_cluster_id, upgrade_installation
-from .maintenance.lockdown import finish_lockdown
+from .lockdown.lockdown import finish_lockdown
 from .mounts.layout import restricts_access
 from .namespaces.server import IntentHolder
 from .seal.rotation import maintain_periodically
@@ -284,7 +284,7 @@ class Core(Components):
             await self.storage_monitor.report_replaced_files()
             await self.lost_writes.note_time_of_data(self.timekeeper.stored_time)
             if self.lost_writes.needs_comparison:
-                from .maintenance.integrity.rollback import compare_with_snapshots
+                from .repair.rollback import compare_with_snapshots
 
                 await compare_with_snapshots(
                     self.physical, partial(read_cluster_id, store), self.lost_writes, self.timekeeper.stored_time,

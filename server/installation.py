@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 import orjson
 
-from ..framework.clock import Clock, rfc3339
-from ..framework.errors import DamagedEntry
+from ..common.clock import Clock, rfc3339
+from ..common.errors import DamagedEntry
 from .mounts.layout import CLUSTER_KEY
 from .version_history import VERSIONS_KEY, previous_versions, record_version
 

@@ -35,8 +35,8 @@ from typing import cast
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ..framework.errors import CaveauError, Sealed, StoreError
-from ..framework.errors import CorruptEntry as CorruptEntry
+from ..common.errors import CaveauError, Sealed, StoreError
+from ..common.errors import CorruptEntry as CorruptEntry
 from ..framework.storage import Batch, Physical, SharedDatabase
 from . import handover
 from .health import health_of

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from time import perf_counter
 
-from ..framework.errors import Conflict, DamagedFile, StoreError, StoreUnreachable
+from ..common.errors import Conflict, DamagedFile, StoreError, StoreUnreachable
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, Physical
 from .cache import MISSING

@@ -13,8 +13,8 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 from typing import Protocol, runtime_checkable
 
-from ..framework.errors import DamagedFile
-from ..framework.host.paths import exists
+from ..common.errors import DamagedFile
+from ..common.host.paths import exists
 from ..framework.storage import Batch
 from . import digest
 from .table import Table, connect, damaged_file, sqlite_store_error

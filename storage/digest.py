@@ -14,7 +14,7 @@ import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from ..framework.errors import DamagedFile
+from ..common.errors import DamagedFile
 from .schema import run_in_transaction
 
 RAFT_POSITION, SQLITE_POSITION = "about", "commits"

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 
+from ..common.formats.varint import decode_varint, encode_varint
 from ..framework.batches import BATCH_BYTES, in_batches, row_size
 from ..framework.formats.protobuf import Message, field
-from ..framework.formats.varint import decode_varint, encode_varint
 
 _MAX_ENTRY_BYTES = 1 << 30
 _VALUE_TAG = b"\x12"  # field 2, with a length

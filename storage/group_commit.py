@@ -6,8 +6,8 @@ import asyncio
 from collections import deque
 from collections.abc import Awaitable, Callable
 
+from ..common.errors import StoreError
 from ..framework.concurrency.tasks import SharedFuture
-from ..framework.errors import StoreError
 from ..framework.storage import Batch
 
 MAX_GROUP_BYTES = 64 << 20

@@ -10,8 +10,8 @@ import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
+from ..common.records import record_class
 from ..framework.problems import Problem, Problems
-from ..framework.records import record_class
 
 Kind = Literal["entry", "file", "writes", "backup", "lost_writes"]
 """The kinds of findings, each with its own kind of subject. Each needs a row in ``framework/problem_kinds.py``.

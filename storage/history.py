@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Collection, Iterable
 
-from ..framework.records import record_class
+from ..common.records import record_class
 from .listing import child_name
 
 MAX_COMMITS = 65_536

@@ -14,8 +14,8 @@ from types import MappingProxyType
 
 import orjson
 
-from ..framework.clock import is_from_future, parse_rfc3339, rfc3339
-from ..framework.errors import InvalidRequest, StoreError
+from ..common.clock import is_from_future, parse_rfc3339, rfc3339
+from ..common.errors import InvalidRequest, StoreError
 from ..framework.stored_record import from_stored
 
 KEY_SIZE = 32

@@ -15,8 +15,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Self
 
-from ..framework.errors import StoreError
-from ..framework.host.files import sync_data
+from ..common.errors import StoreError
+from ..common.host.files import sync_data
 from .table import connect
 
 _MAX_UNSYNCED_BYTES = 1 << 20

@@ -8,8 +8,8 @@ from dataclasses import field
 from time import perf_counter
 from typing import Any
 
-from ..framework.errors import CaveauError, StoreError
-from ..framework.records import record_class
+from ..common.errors import CaveauError, StoreError
+from ..common.records import record_class
 
 
 @record_class(slots=True, eq=False)

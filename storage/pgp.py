@@ -17,7 +17,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 from ..framework.formats.base64text import decode_input
 
 if TYPE_CHECKING:

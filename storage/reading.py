@@ -9,8 +9,8 @@ from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING, Protocol
 
+from ..common.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
 from ..framework.concurrency.cooperative_yield import LoopIterationBudget
-from ..framework.errors import CorruptEntry, DamagedEntry, DamagedFile, ReadOnlyStorage
 from ..framework.metrics import Metrics
 from ..framework.storage import Batch, Physical, ReadsAhead
 from .barrier import Barrier

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
+from ..common.errors import DamagedFile
 from ..framework.concurrency.cooperative_yield import CooperativeYield
-from ..framework.errors import DamagedFile
 from ..framework.toolkit.intact_reads import decrypt_intact
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache

@@ -4,7 +4,7 @@ The entry point names a class that implements ``Physical``. Its class method ``f
 the ``storage`` block. The other protocols are optional.
 """
 
-from ..framework.errors import InvalidRequest, StoreError
+from ..common.errors import InvalidRequest, StoreError
 from ..framework.storage import Batch, ExclusiveStore, ListsKeys, LockedStore, Physical, ReadsAhead, Snapshots
 from .listing import child_name, key_range, prefix_end
 from .unknown_settings import warn_of_unknown

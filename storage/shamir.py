@@ -14,7 +14,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Sequence
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 
 MAX_SHARES = 255
 

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, TYPE_CHECKING, Any
 
-from ..framework.errors import InvalidRequest
+from ..common.errors import InvalidRequest
 
 try:
     from orjson import loads  # The server needs its strictness for uploads.

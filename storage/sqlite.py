@@ -24,9 +24,9 @@ from typing import Any, Self
 import aiosqlite
 import orjson
 
-from ..framework.errors import InvalidRequest, StoreError, StoreInUse
-from ..framework.host.files import sync_path
-from ..framework.host.paths import exists, list_directory
+from ..common.errors import InvalidRequest, StoreError, StoreInUse
+from ..common.host.files import sync_path
+from ..common.host.paths import exists, list_directory
 from ..framework.metrics import Key, Timing
 from ..framework.storage import Batch
 from ..framework.wire import parse_bool

@@ -15,7 +15,7 @@ from itertools import takewhile
 from pathlib import Path
 from typing import NamedTuple
 
-from ..framework.host.paths import exists
+from ..common.host.paths import exists
 
 PAGE_BYTES = 4096
 """SQLite's default, which every store uses."""

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TypeVar, TypeVarTuple
 
-from ..framework.errors import Conflict, InvalidRequest, NeedsLeader, RequestTooLarge, Sealed, Unavailable
+from ..common.errors import Conflict, InvalidRequest, NeedsLeader, RequestTooLarge, Sealed, Unavailable
 from ..framework.metrics import Metrics
 from ..framework.storage import Physical
 from .cache import Watch, unchanged

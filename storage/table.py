@@ -11,7 +11,7 @@ from itertools import chain, pairwise
 from pathlib import Path
 from threading import Lock
 
-from ..framework.errors import DamagedFile, StoreError
+from ..common.errors import DamagedFile, StoreError
 from .listing import child_name, key_range, prefix_end
 
 MAX_STATEMENT_ROWS, MAX_STATEMENT_BYTES = 1000, 64 << 10

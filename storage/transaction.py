@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection
 from itertools import islice
 from typing import TYPE_CHECKING, Protocol
 
-from ..framework.errors import DamagedEntry, InvalidRequest
+from ..common.errors import DamagedEntry, InvalidRequest
 from .cache import MISSING, Cache
 from .conflict_queue import REVOCATION, ConflictQueue
 from .history import History, ListingWindow

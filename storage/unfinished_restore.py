@@ -8,8 +8,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-from ..framework.host.files import sync_path
-from ..framework.host.paths import exists, is_directory, list_directory
+from ..common.host.files import sync_path
+from ..common.host.paths import exists, is_directory, list_directory
 
 _MARKER = "unfinished-restore"
 

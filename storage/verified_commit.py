@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
-from ..framework.errors import OutcomeUnknown, StoreError, StoreUnreachable
+from ..common.errors import OutcomeUnknown, StoreError, StoreUnreachable
 from ..framework.storage import Batch, Physical, Replicated
 
 _VERIFY_TIMEOUT_SECONDS = 30.0

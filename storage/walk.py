@@ -8,9 +8,9 @@ from contextlib import aclosing
 from functools import partial
 from typing import Protocol, runtime_checkable
 
+from ..common.errors import StoreError
 from ..framework.batches import BATCH_ENTRIES, Batcher, in_batches, row_size
 from ..framework.concurrency.cooperative_yield import CooperativeYield
-from ..framework.errors import StoreError
 from ..framework.storage import ListsKeys, Physical, ReadsAhead
 from .listing import child_name
 

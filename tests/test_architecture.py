@@ -34,7 +34,7 @@ USERS_OF_PRIVATE_PARTS = {
     "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
 }
 """The only module that may use undocumented parts of each library. It probes them: see
-``framework/host/library_parts.py``.
+``common/host/library_parts.py``.
 """
 
 
@@ -167,7 +167,7 @@ def test_the_core_libraries_are_runtime_dependencies_and_are_used(nodes, library
 
 
 def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(nodes):
-    """See ``framework/host/paths.py``."""
+    """See ``common/host/paths.py``."""
     assert not [
         where
         for where, call in calls(nodes)

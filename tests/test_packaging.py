@@ -40,7 +40,10 @@ RUNTIME = [
     *PROJECT["project"]["dependencies"],
     *(requirement for name in {"cassandra", *SEALS} for requirement in EXTRAS[name]),
 ]
-SHIPPED = "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing"
+SHIPPED = (
+    "framework", "clouds", "storage", "engines", "auth", "plugins", "server", "cli", "agent", "lab", "testing",
+    "common", "delivery",
+)  # fmt: skip
 LOCKS = "requirements-server.lock", "requirements-runtime.lock", "requirements.lock"
 NAME = re.compile(r"[A-Za-z0-9._-]+")
 

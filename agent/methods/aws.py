@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from uuid import uuid4
 
 from ...cli.client import Client
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import SECONDS, TEXT, choice
 from .clouds import CloudMethod
@@ -79,8 +79,8 @@ class Aws(CloudMethod):
         The values are empty if the environment has credentials, which the signer then reads itself.
         """
         from ...clouds.aws.identity import AmbientCredentials
+        from ...common.clock import SystemClock
         from ...framework.clients.stdlib_http_client import StdlibHttpClient
-        from ...framework.clock import SystemClock
 
         configured = dict(zip(_KEYS, (self.access_key, self.secret_key, self.session_token), strict=True))
         if any(configured.values()) or os.environ.get("AWS_ACCESS_KEY_ID"):

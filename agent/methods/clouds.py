@@ -15,7 +15,7 @@ from urllib.parse import quote, urlencode
 
 from ...cli.client import Client
 from ...cli.transport import TLS, TransportError, exchange, parse_address
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, INTEGER, TEXT, choice
 from .method import Method, NoCredentials
@@ -147,7 +147,7 @@ class Azure(CloudMethod):
     def _fetch_token_from_environment(self) -> str:
         """Request a token from the Microsoft identity platform with the client credentials in the environment."""
         from ...clouds.azure.identity import client_assertion
-        from ...framework.errors import InvalidRequest
+        from ...common.errors import InvalidRequest
 
         secret = os.environ.get("AZURE_CLIENT_SECRET")
         try:

@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import Any
 
 from ...cli.client import Client
+from ...common.logs.logs import values
+from ...common.records import record_class
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
-from ...framework.records import record_class
 from ...server.config.directives import directive
 from ...server.config.values import FLAG, SECONDS, TEXT
-from ...server.telemetry.logs.logs import values
 from .method import CREDENTIAL_POLL_SECONDS, Method, NoCredentials
 
 _log = logging.getLogger("caveau.agent.auth")

@@ -15,9 +15,9 @@ from dataclasses import field
 from typing import Any
 from urllib.parse import unquote
 
-from ...framework.backoff import Backoff
-from ...framework.records import record_class
-from ...server.telemetry.logs.logs import values
+from ...common.backoff import Backoff
+from ...common.logs.logs import values
+from ...common.records import record_class
 from ..lifetimes import (
     NOT_EXTENDED,
     PERMISSION_DENIED_MESSAGE,

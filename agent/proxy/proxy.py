@@ -15,9 +15,10 @@ from urllib.parse import parse_qs
 from multidict import CIMultiDictProxy
 
 from ...cli.client import Client
+from ...common.errors import InvalidRequest
+from ...common.logs.logs import values
 from ...framework.clients.dialing import new_event_loop
 from ...framework.concurrency import tasks
-from ...framework.errors import InvalidRequest
 from ...framework.metrics import INTERVAL, Metrics, value
 from ...server.config import ConfigError, ListenerConfig
 from ...server.http.connection import Handler
@@ -26,7 +27,6 @@ from ...server.http.http_request import HttpRequest
 from ...server.http.listeners import Listener
 from ...server.http.response import HttpResponse, StreamingResponse, build_error_response
 from ...server.telemetry.exposition import expose
-from ...server.telemetry.logs.logs import values
 from ..config import AgentConfig, AgentListenerConfig
 from ..lifetimes import MAX_SLEEP_SECONDS
 from ..persistence import Persistence

@@ -13,9 +13,9 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace
 from urllib.parse import unquote
 
+from ...common.logs.logs import values
+from ...common.records import record_class
 from ...framework.concurrency import tasks
-from ...framework.records import record_class
-from ...server.telemetry.logs.logs import values
 from ..lifetimes import SuspendAwareClock, is_namespace_locked, is_temporary
 from .upstream import Reply, Unreachable, json_object, static_cache_key
 

@@ -14,9 +14,9 @@ from ...cli.client_settings import DEFAULT_TIMEOUT_SECONDS
 from ...cli.proxy import proxy_for
 from ...cli.reverse_proxy import is_login_redirect
 from ...cli.transport import TLS, Address, Headers, TransportError, parse_address
+from ...common.backoff import Backoff
 from ...common.http_connection import Proxy
-from ...framework.backoff import Backoff
-from ...framework.tls.trust import accept_short_wildcards
+from ...common.trust import accept_short_wildcards
 from ...server.http.response import OUTCOME, UNKNOWN
 
 if TYPE_CHECKING:

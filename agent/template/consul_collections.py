@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from . import go_strings
 from .values import FunctionTable, Struct, comparison_type, is_true, sorted_keys
 

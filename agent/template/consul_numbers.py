@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ...common.booleans import BOOLEANS
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from .values import FunctionTable
 
 _MAX_LOOP_ITERATIONS = 1_000_000

@@ -9,9 +9,9 @@ import re
 import time
 from typing import Any
 
-from ...framework.formats.go_dates import format_go_time
-from ...framework.formats.gotemplate import TemplateError
-from ...framework.formats.regex import Regex, RegexError
+from ...common.formats.go_dates import format_go_time
+from ...common.formats.gotemplate import TemplateError
+from ...common.formats.regex import Regex, RegexError
 from . import go_strings
 from .go_strings import to_bytes
 from .values import FunctionTable

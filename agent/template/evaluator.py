@@ -6,7 +6,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
-from ...framework.formats.gotemplate import TemplateError, nodes, parse
+from ...common.formats.gotemplate import TemplateError, nodes, parse
 from .formatting import format_value
 from .go_strings import normalize
 from .values import Struct, is_true, sorted_keys, type_name

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 from urllib.parse import quote_plus
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from .formatting import format_value, sprintf
 from .go_strings import from_bytes, to_bytes
 from .values import FunctionTable, Struct, comparison_type, is_true, type_name

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ...cli import values as cli_values
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from . import toml_writer
 from .go_strings import from_bytes, is_valid_utf8, replace_invalid, to_bytes
 from .values import FunctionTable, from_json, to_serializable

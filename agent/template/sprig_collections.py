@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import Any
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from .consul_collections import merge_map, merge_map_with_override
 from .formatting import format_value
 from .go_strings import to_bytes

@@ -6,8 +6,8 @@ import time
 from typing import Any
 
 from ...common import durations
-from ...framework.formats.go_dates import format_go_time
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.go_dates import format_go_time
+from ...common.formats.gotemplate import TemplateError
 from .values import FunctionTable, Time
 
 _SECONDS_PER_UNIT = {"y": 31_536_000, "mo": 2_592_000, "d": 86_400, "h": 3600, "m": 60, "s": 1}

@@ -10,7 +10,7 @@ import uuid
 import zlib
 from collections.abc import Callable
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from . import serialization
 from .consul_strings import sha256_hex
 from .go_strings import from_bytes, to_bytes

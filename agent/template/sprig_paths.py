@@ -7,7 +7,7 @@ import re
 from typing import Any
 from urllib.parse import unquote, urlsplit, urlunsplit
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from .consul_strings import env
 from .values import FunctionTable
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Any
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 from . import go_strings
 from .consul_strings import compile_regex, regex_match
 from .consul_strings import regex_replace_all as consul_regex_replace_all

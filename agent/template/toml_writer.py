@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterator
 from typing import Any
 
-from ...framework.formats.gotemplate import TemplateError
+from ...common.formats.gotemplate import TemplateError
 
 
 def dumps(table: dict[str, Any]) -> str:

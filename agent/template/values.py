@@ -7,7 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, TypeAlias
 
 from ...cli.values import Decimal
-from ...framework.formats.go_dates import format_go_time
+from ...common.formats.go_dates import format_go_time
 from .go_strings import replace_invalid, to_bytes
 
 FunctionTable: TypeAlias = dict[str, Callable[..., Any]]

@@ -6,10 +6,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidCredentials, InvalidRequest
+from ...common.formats.cidr import address_in
 from ...framework import Auth, Context, Field, NoParams, Params, Request, Response, View, update
 from ...framework.accounts import JOIN_CODE_METADATA_KEY, IssuedInternal
-from ...framework.errors import InvalidCredentials, InvalidRequest
-from ...framework.formats.cidr import address_in
 from ...framework.messages import tidying
 from ...framework.storage import ReadView
 from ...framework.stored_record import to_stored

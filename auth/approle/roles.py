@@ -16,15 +16,15 @@ import uuid
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, MultipleErrors, existing
+from ...common.formats.cidr import check_cidrs
+from ...common.records import record_class
 from ...framework import Context, Engine, Field, Params, Request, Response, View, delete, list_, read, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.formats.cidr import check_cidrs
 from ...framework.leniency import vault_would_reject
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.vault_types import cidr_problem

@@ -15,14 +15,14 @@ from typing import Annotated, Any
 
 import orjson
 
+from ...common.clock import is_from_future, rfc3339
+from ...common.errors import DamagedEntry, InvalidRequest, MultipleErrors, NotFound, existing
+from ...common.formats.cidr import check_cidrs, within
+from ...common.records import record_class
 from ...framework import Field, Request, Response, View, delete, list_, update
-from ...framework.clock import is_from_future, rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import DamagedEntry, InvalidRequest, MultipleErrors, NotFound, existing
-from ...framework.formats.cidr import check_cidrs, within
 from ...framework.memo import Memo
 from ...framework.recent_cache import SHORT_IDLE_SECONDS
-from ...framework.records import record_class
 from ...framework.repair import RepairRules
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored

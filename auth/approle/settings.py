@@ -10,10 +10,10 @@ from collections.abc import Callable
 from dataclasses import fields, replace
 from typing import Any
 
+from ...common.errors import InvalidRequest, MultipleErrors, UnsupportedPath, existing
+from ...common.records import record_class
 from ...framework import Request, Response, delete, read, update
-from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedPath, existing
 from ...framework.leniency import vault_would_reject
-from ...framework.records import record_class
 from ...framework.token_params import TokenSettings
 from .roles import Role, RoleIdParams, RoleName, RoleParams, Roles, check_id
 

@@ -9,11 +9,11 @@ import orjson
 
 from ...clouds.aws.api import AssumedRole
 from ...clouds.aws.arn import Principal
+from ...common.errors import InvalidRequest, NotFound
+from ...common.records import record_class
 from ...framework import Engine, Field, Params, Request, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored
 

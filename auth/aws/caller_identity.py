@@ -14,10 +14,10 @@ from ...clouds.aws.api import FORM_CONTENT_TYPE, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...clouds.aws.config import normalize_url as url_of
 from ...clouds.aws_hosts import PARTITIONS, is_service_host, regional_host
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.base64text import decode
 from ...framework.formats.jsontext import loads
-from ...framework.records import record_class
 from .client import Client
 
 SERVER_ID_HEADER = "X-Vault-AWS-IAM-Server-ID"

@@ -13,8 +13,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.dsa import DSAPublicKey
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 
+from ...common.errors import InvalidRequest, NotFound
 from ...framework import Engine, Field, Params, Request, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.formats.base64text import decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 
 from ...clouds.aws.config import AwsConfig
 from ...clouds.aws.rotation import AwsRoot
+from ...common.errors import existing
+from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
-from ...framework.errors import existing
-from ...framework.records import record_class
 from ...framework.stored_record import later_field
 from ...framework.toolkit.stored_config import KEY
 

@@ -13,10 +13,10 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric.dsa import DSAPublicKey
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import InvalidRequest
+from ...common.clock import parse_rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.base64text import decode
-from ...framework.records import record_class
 from .certificates import Key
 
 _MAX_ENCODED_LENGTH = 16 << 10  # In characters.

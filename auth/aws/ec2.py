@@ -12,9 +12,9 @@ from dataclasses import replace
 import orjson
 
 from ...common.durations import format_duration
+from ...common.errors import InvalidRequest, PermissionDenied
+from ...common.records import record_class
 from ...framework import Auth, Request
-from ...framework.errors import InvalidRequest, PermissionDenied
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.toolkit.limits import min_limit

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 from ...clouds.aws.arn import Principal
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Auth, Context, Request
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.recent_cache import LONG_IDLE_SECONDS, RecentCache
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, stored_fields

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Engine, Field, NoParams, Params, Request, read, update
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ..metadata import MetadataFields

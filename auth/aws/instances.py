@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from ...clouds.aws.arn import Principal
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.storage import ReadView
 from .roles import Role, Roles
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
 from ...framework import Auth, Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest
 from ...framework.wire import ANY, LOWER_NAME
 from .ec2 import Ec2Logins
 from .iam import IamLogins

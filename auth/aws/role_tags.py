@@ -13,12 +13,12 @@ from typing import Annotated, Any
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode_text
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS
 from ..roles import RoleName

@@ -9,10 +9,10 @@ from typing import Annotated, Any
 
 from ...clouds.aws.api import AwsError
 from ...clouds.aws.arn import Principal
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, list_, update
-from ...framework.errors import InvalidRequest
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, LOWER_NAME

@@ -11,13 +11,13 @@ from typing import Annotated, Any
 
 import orjson
 
+from ...common.clock import rfc3339
+from ...common.errors import NotFound, UnsupportedPath
+from ...common.records import record_class
 from ...framework import Context, Engine, Field, Params, Request, Response, View, delete, list_, read, update
-from ...framework.clock import rfc3339
-from ...framework.errors import NotFound, UnsupportedPath
 from ...framework.listing import list_response
 from ...framework.messages import tidying
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS

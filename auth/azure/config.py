@@ -9,9 +9,9 @@ from typing import Annotated, Any
 
 from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.rotation import RotatedApplication
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import SIGNED_SECONDS
 

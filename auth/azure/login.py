@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Annotated
 
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Context, Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
 from ..jwt.config import Config as Issuer

@@ -6,7 +6,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .resources import Resources
 from .roles import Role
 from .tokens import Identity

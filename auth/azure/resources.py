@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 from ...clouds.azure.api import AzureClient
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 
 _RESOURCE_ID = re.compile(
     r"/subscriptions/([^/]+)/resourceGroups/([^/]+)/providers/([^/]+)/([^/]+)/[^/]+(/[^/]+/[^/]+)*", re.I

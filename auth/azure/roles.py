@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, update
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS
 from ..roles import PolicyRoles, RoleName, StoredRole

@@ -10,9 +10,9 @@ from __future__ import annotations
 import re
 
 from ...clouds.azure_hosts import get_cloud
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ..jwt import claims
 from ..jwt.keysets import KeySet
 from .config import Config

@@ -7,13 +7,13 @@ from typing import Annotated, Any
 
 from cryptography import x509
 
+from ...common.errors import InvalidRequest, NotFound
+from ...common.records import record_class
 from ...framework import Engine, Field, NoParams, Params, Request, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.formats.base64text import decode, decode_text
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.stored_record import later_field

@@ -11,14 +11,14 @@ import orjson
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Context, Field, Params, Request, View, delete, list_, read, update
 from ...framework.clients.http_client import HttpClient, TransportError
-from ...framework.errors import InvalidRequest
 from ...framework.listing import list_response
 from ...framework.memo import Memo
 from ...framework.params import PageParams
 from ...framework.problems import Job
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
 from ..refresher import Refresher

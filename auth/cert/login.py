@@ -12,8 +12,8 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import hashes
 
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Auth, Context, Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.storage import ReadView
 from ...framework.wire import LOWER_NAME
 from .certs import Entry, parse_certificates, trust_anchors

@@ -9,7 +9,7 @@ from typing import Any
 from cryptography import x509
 from cryptography.hazmat import asn1
 
-from ...framework.formats.globs import matches
+from ...common.formats.globs import matches
 from .certs import Entry
 
 _STRING_TYPES = (str, asn1.PrintableString, asn1.IA5String)

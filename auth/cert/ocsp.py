@@ -14,10 +14,10 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa
 from cryptography.x509 import ocsp
 from cryptography.x509.oid import AuthorityInformationAccessOID, ExtendedKeyUsageOID
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.clients.retries import ApiRetries
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest
 from .certs import Entry
 
 _CLOCK_SKEW_SECONDS = 60.0

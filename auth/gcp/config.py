@@ -6,9 +6,9 @@ from typing import Annotated, Any
 
 from ...clouds.gcp.config import GoogleConfig, parse_key
 from ...clouds.gcp.rotation import GoogleRotation
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, delete, read, update
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ..metadata import MetadataFields
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from urllib.parse import quote
 
 from ...clouds.gcp.api import GoogleClient
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 
 _MAX_PAGES = 20  # Each page lists up to 500 instances.
 

@@ -7,8 +7,8 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.gcp.api import GoogleClient, ServiceAccount
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Auth, Context, Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.stored_record import from_stored, stored_fields
 from ...framework.wire import LOWER_NAME
 from ..metadata import select_metadata

@@ -6,10 +6,10 @@ import uuid
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, list_, update
-from ...framework.errors import InvalidRequest
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams
 from ...framework.wire import LIMITS, SECONDS, Wire

@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.web_tokens import WebToken
-from ...framework.records import record_class
 from ..jwt.claims import invalid_token
 from ..jwt.config import Config as Issuer
 from ..jwt.keysets import KeyFetchError, KeySet

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import orjson
 
+from ...common.errors import CaveauError
 from ...framework.adoption import NewMount, OldMount, seconds, skip_on_error
-from ...framework.errors import CaveauError
 from ...framework.toolkit.cel import CEL_ROLES, CelEngine
 from ..adoption import adopt_entry
 from .cel import CelRole

@@ -12,10 +12,10 @@ from typing import Annotated, Any, Final
 
 import orjson
 
+from ...common.errors import InvalidRequest, existing
+from ...common.formats.cidr import check_cidrs
+from ...common.formats.globs import matches
 from ...framework import Auth, Field, Params, Request, Response, delete, list_, patch, read, update
-from ...framework.errors import InvalidRequest, existing
-from ...framework.formats.cidr import check_cidrs
-from ...framework.formats.globs import matches
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import ReadView

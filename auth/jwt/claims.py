@@ -9,9 +9,9 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.formats.globs import matches
 from ...framework.formats.base64text import encode_urlsafe
-from ...framework.formats.globs import matches
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
 
 Claims = Mapping[str, Any]

@@ -7,12 +7,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
+from ...common.trust import client_context, public_keys
 from ...framework import Field
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
-from ...framework.tls.trust import client_context, public_keys
 from ...framework.vault_types import pem_list_problem
 from ...framework.wire import LIMITS, LINE, LIST, LOWER_NAME, OBJECT, PASTED
 from .products import redact_provider_config

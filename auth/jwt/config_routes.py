@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from ...common.errors import InvalidRequest
 from ...framework import Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest
 from ...framework.toolkit.stored_config import KEY, ReadableConfig
 from .config import Config
 from .keysets import KeyFetchError, KeySet

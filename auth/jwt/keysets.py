@@ -7,10 +7,10 @@ import math
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient, TransportError
-from ...framework.clock import Clock
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import parse_object
 from ...framework.formats.web_tokens import Jws, WebToken, key_from_jwk
 from ...framework.problems import Job

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
 from ...framework import Field, Params, Request, Response, update
-from ...framework.errors import InvalidRequest
 from ...framework.wire import LOWER_NAME
 from . import claims, states
 from .cel import CelLogins

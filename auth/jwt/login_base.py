@@ -6,8 +6,8 @@ import dataclasses
 from collections.abc import Mapping
 from typing import Any
 
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Context, Request, Response
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.leniency import vault_would_reject
 from ...framework.storage import ReadView
 from . import claims

@@ -18,9 +18,9 @@ from urllib.parse import urlencode
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.formats.redirect_uris import is_allowed_redirect
 from ...framework import Context, Field, Params, Request, Response, View, read, update
-from ...framework.errors import InvalidRequest
-from ...framework.formats.redirect_uris import is_allowed_redirect
 from ...framework.wire import LOWER_NAME
 from . import pages, states
 from .config import Config

@@ -9,9 +9,9 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest, ServiceFailed
 from ...framework.clients.http_client import Response, TransportError
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, ServiceFailed
 from ...framework.formats.base64text import encode_urlsafe
 from ...framework.formats.jsontext import parse_object
 from ...framework.formats.web_tokens import Jws

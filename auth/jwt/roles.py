@@ -7,11 +7,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any, ClassVar
 
+from ...common.errors import InvalidRequest
+from ...common.formats.redirect_uris import redirects_warning
+from ...common.records import record_class
 from ...framework import Field, Request, update
-from ...framework.errors import InvalidRequest
-from ...framework.formats.redirect_uris import redirects_warning
 from ...framework.leniency import vault_would_reject
-from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.vault_types import no_problem
 from ...framework.wire import LIMITS, OBJECT, PAIRS, SECONDS, SIGNED_SECONDS

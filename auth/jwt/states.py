@@ -14,10 +14,10 @@ import orjson
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import View
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
-from ...framework.records import record_class
 from ...framework.stored_record import from_stored, to_stored
 
 TTL_SECONDS = 600

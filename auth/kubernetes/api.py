@@ -6,10 +6,10 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from ...common.clock import Clock
+from ...common.errors import LoginRefused, ServiceUnreachable
 from ...framework.clients.json_api import ApiError
 from ...framework.clients.kubernetes_api import ApiServer, path_of
-from ...framework.clock import Clock
-from ...framework.errors import LoginRefused, ServiceUnreachable
 from ...framework.problems import Job
 from .config import REVIEW, REVIEWS_PATH, Config
 from .tokens import ServiceAccount

@@ -7,19 +7,19 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, StorageDamaged
+from ...common.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
+from ...common.records import record_class
+from ...common.trust import certificates_in, public_keys
 from ...framework import Context, Field, Params, Request, Response, update
 from ...framework.clients.kubernetes_api import ApiServer, Cluster
 from ...framework.clients.probe import probe
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, StorageDamaged
-from ...framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Advice, Trial
 from ...framework.problems import Job
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import View
-from ...framework.tls.trust import certificates_in, public_keys
 from ...framework.toolkit.stored_config import KEY, ReadableConfig
 from ...framework.vault_types import pem_list_problem
 from .reviewer_expiry import ReviewerExpiry, validity

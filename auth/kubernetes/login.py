@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from ...common.errors import InvalidRequest, LoginRefused
+from ...common.formats.globs import matches
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.clients.kubernetes_api import selector_matches
-from ...framework.errors import InvalidRequest, LoginRefused
-from ...framework.formats.globs import matches
 from ...framework.vault_types import padding_problem
 from .api import TokenReviewer
 from .config import Config

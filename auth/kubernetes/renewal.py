@@ -10,8 +10,8 @@ import asyncio
 import logging
 from contextlib import suppress
 
+from ...common.errors import InvalidRequest, LoginRefused, ServiceUnreachable
 from ...framework import Auth
-from ...framework.errors import InvalidRequest, LoginRefused, ServiceUnreachable
 from .api import AccountDeleted, TokenReviewer
 from .config import Config
 from .tokens import ServiceAccount, parse

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 
+from ...common.clock import rfc3339
 from ...framework import Context
-from ...framework.clock import rfc3339
 from ...framework.formats.web_tokens import WebToken
 from ...framework.problems import AdvanceNotice
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.formats.globs import matches
+from ...common.records import record_class
 from ...framework import Field, Request, Response, update
 from ...framework.clients.kubernetes_api import parse_selector
-from ...framework.errors import InvalidRequest
-from ...framework.formats.globs import matches
-from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.vault_types import empty_problem
 from ..roles import PolicyRoles, RoleName, StoredRole

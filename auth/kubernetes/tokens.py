@@ -6,10 +6,10 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any
 
-from ...framework.errors import LoginRefused
+from ...common.errors import LoginRefused
+from ...common.records import record_class
+from ...common.trust import public_keys
 from ...framework.formats.web_tokens import WebToken
-from ...framework.records import record_class
-from ...framework.tls.trust import public_keys
 from .config import Config
 
 _CLOCK_SKEW_SECONDS = 60.0

@@ -8,12 +8,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, NoParams, Request, Response, read, update
 from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings, split_urls
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.storage import View
 from ...framework.stored_record import later_field
 from ...framework.token_params import TokenParams

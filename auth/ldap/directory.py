@@ -15,6 +15,7 @@ from ldap3.core.exceptions import LDAPInvalidDnError
 from ldap3.utils.conv import escape_bytes, escape_filter_chars
 from ldap3.utils.dn import escape_rdn, parse_dn
 
+from ...common.records import record_class
 from ...framework.clients.ldap.connection import (
     INCONCLUSIVE_BIND_CODES,
     MATCH_ALL_FILTER,
@@ -23,7 +24,6 @@ from ...framework.clients.ldap.connection import (
     DirectoryError,
     Rejected,
 )
-from ...framework.records import record_class
 from .config import USER_FILTER, Config, render_filter
 
 _DEREFERENCING = {

@@ -7,9 +7,9 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
+from ...common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.clients.ldap.threads import DirectoryThreads
-from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import LINE, name_wire

@@ -8,8 +8,8 @@ import secrets
 from dataclasses import replace
 from functools import partial
 
+from ...common.errors import CaveauError, InvalidRequest, Unavailable
 from ...framework import Context, Intent, NoParams, Request, recover, update
-from ...framework.errors import CaveauError, InvalidRequest, Unavailable
 from ...framework.storage import View
 from .config import ROTATION_TASK_ID, Config
 from .login import LoginRoutes

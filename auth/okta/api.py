@@ -9,9 +9,9 @@ from urllib.parse import quote
 
 import orjson
 
+from ...common.records import record_class
 from ...framework.clients.http_client import HttpClient, TransportError
 from ...framework.messages import NOTHING
-from ...framework.records import record_class
 
 _API_TOKEN_ERROR_CODES = ("E0000005", "E0000006", "E0000011")
 """Error codes in 401 and 403 responses that concern the API token, not the user's password or passcode."""

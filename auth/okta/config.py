@@ -6,9 +6,9 @@ import re
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Field, NoParams, Request, Response, read, update
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings
 from ...framework.wire import LINE, PASTED

@@ -7,10 +7,10 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied, ServiceUnreachable
+from ...common.records import record_class
 from ...framework import Auth, Context, Field, Params, Request, Response, read, update
 from ...framework.clients.http_client import HttpClient
-from ...framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied, ServiceUnreachable
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import ANY_CASE, LINE

@@ -6,9 +6,9 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Annotated
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, Response, update
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.token_params import TokenParams
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings
 from ...framework.wire import LINE, PASTED, SECONDS

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from typing import Annotated, Any
 
+from ...common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
 from ...framework import Auth, Field, Params, Request, Response, update
-from ...framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceUnreachable
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import LINE, name_wire

@@ -16,8 +16,8 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.maintenance.apply.entry import DeclaredConfig
-    from ...server.maintenance.apply.plan import Change, Plan
+    from ...server.apply.entry import DeclaredConfig
+    from ...server.apply.plan import Change, Plan
 
 _ACTION_SYMBOLS = {"create": "+", "update": "~", "delete": "-"}
 
@@ -45,8 +45,8 @@ def apply(run: Invocation) -> int:
 
 def _run_plan(run: Invocation, *, execute: bool) -> Plan:
     """Load the configuration and plan it. With ``execute``, also apply it. Raises CommandError on failure."""
-    from ...server.maintenance.apply.api import ApiError
-    from ...server.maintenance.apply.entry import ConfigFilesError
+    from ...server.apply.api import ApiError
+    from ...server.apply.entry import ConfigFilesError
 
     try:
         return asyncio.run(_plan_and_apply(run, load_configuration(run), execute=execute))
@@ -60,7 +60,7 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
     After applying, the returned plan lists only the changes that were made, and includes the errors of those that
     failed.
     """
-    from ...server.maintenance.apply.applier import Applier
+    from ...server.apply.applier import Applier
     from ..http_api import HttpApi
 
     applied: list[Change] = []
@@ -88,7 +88,7 @@ def _confirm_deletions(run: Invocation, changes: Sequence[Change]) -> None:
     There is no prompt without a terminal. Raises CommandError if the user declines, or if the files may be missing only
     temporarily.
     """
-    from ...server.maintenance.apply.checkout import update_in_progress
+    from ...server.apply.checkout import update_in_progress
 
     destructive = [change for change in changes if change.loses != "nothing"]
     if not destructive or run.flags.get_bool("yes"):
@@ -108,7 +108,7 @@ def load_configuration(run: Invocation) -> DeclaredConfig:
 
     Raises FolderError if the files are invalid.
     """
-    from ...server.maintenance.apply.files import load, load_variables
+    from ...server.apply.files import load, load_variables
 
     variables: dict[str, Any] = {}
     for file in run.flags.get_strings("var-file"):

@@ -37,7 +37,7 @@ def report(run: Invocation) -> int:
 
 def _print_readers(run: Invocation, log: AuditLog, secret: str) -> int:
     """Print the identities that read the path ``secret`` according to the log, most recent first."""
-    from ...framework.clock import rfc3339
+    from ...common.clock import rfc3339
     from ...server.audit.anomalies.access import MAX_READERS, Readers
     from ...server.audit.anomalies.blind_spots import BlindSpots
 
@@ -99,7 +99,7 @@ def _identity(record: dict[str, Any], reader: Reader) -> str:
 
 def _no_readers_message(log: AuditLog, secret: str, log_start: float) -> str:
     """Describe only this log. It cannot prove that nobody has read the secret."""
-    from ...framework.clock import rfc3339
+    from ...common.clock import rfc3339
 
     subject = f"anything below {secret}" if secret.endswith("/") else secret
     if log_start == inf:

@@ -26,7 +26,7 @@ def _raise_timeout(signum: int, frame: FrameType | None) -> None:
 def subscribe(run: Invocation) -> int:
     """Print events as JSON lines until ``-timeout`` expires. Raises CommandError if the server closes the stream."""
     if sys.stderr.isatty():
-        from ...framework.event_types import event_types_warning  # the framework is slow to import
+        from ...common.event_types import event_types_warning  # the framework is slow to import
 
         if warning := event_types_warning(run.args):
             terminal.warn(f"WARNING! The subscription {warning}")

@@ -15,19 +15,19 @@ from ..flags import Flag
 from ..invocation import Invocation
 
 if TYPE_CHECKING:
-    from ...server.maintenance.apply.exporter import FilePart
+    from ...server.apply.exporter import FilePart
 
 
 def export(run: Invocation) -> int:
     """Export the server's configuration, and optionally its KV secrets, to a new or empty directory."""
     import shutil
 
-    from ...framework.host.paths import exists, is_directory
-    from ...server.maintenance.apply import sops
-    from ...server.maintenance.apply.api import ApiError
-    from ...server.maintenance.apply.entry import ConfigFilesError
-    from ...server.maintenance.apply.exporter import Exporter, write_files
-    from ...server.maintenance.apply.references import escape_references
+    from ...common.host.paths import exists, is_directory
+    from ...server.apply import sops
+    from ...server.apply.api import ApiError
+    from ...server.apply.entry import ConfigFilesError
+    from ...server.apply.exporter import Exporter, write_files
+    from ...server.apply.references import escape_references
     from ..http_api import HttpApi
 
     directory = Path(run.args[0])

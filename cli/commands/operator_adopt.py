@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 def adopt(run: Invocation) -> int:
     """Migrate a Vault or OpenBao snapshot or storage directory into the new server's storage, and print a report."""
-    from ...framework.errors import CaveauError
+    from ...common.errors import CaveauError
+    from ...common.logs import logs
     from ...server.config import ConfigError, check, load
     from ...server.offline.adoption.run import adopt as take_over
-    from ...server.telemetry.logs import logs
     from ...storage.vault_data import Unreadable, WrongKeys
 
     if not (paths := run.flags.get_strings("config")):
@@ -128,7 +128,7 @@ class _UnsealKeyReader:
 
     def _prompt_share(self, label: str, entered: Set[bytes]) -> Sequence[bytes]:
         """Prompt for an unseal key until the input is valid and is not one of the shares already ``entered``."""
-        from ...framework.errors import InvalidRequest
+        from ...common.errors import InvalidRequest
         from ...server.offline.adoption.old_keys import parse_shares
 
         while True:

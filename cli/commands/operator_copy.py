@@ -80,7 +80,7 @@ def _connect(source: Client, target: Client, *, allow_lost_restrictions: bool) -
 
 async def _copy(servers: ServerPair, mounts: Collection[str]) -> None:
     """Copy the given mounts, or everything if ``mounts`` is empty, and close the connections."""
-    from ...server.maintenance.apply.api import ApiError
+    from ...server.apply.api import ApiError
     from ..copying.namespaces import copy_namespace
     from ..copying.servers import NotCopied
 

@@ -6,7 +6,7 @@ import asyncio
 import logging
 import os
 
-from ...framework.errors import CaveauError
+from ...common.errors import CaveauError
 from .. import values
 from ..command import Command
 from ..errors import CommandError
@@ -18,11 +18,11 @@ _log = logging.getLogger(__name__)
 
 def migrate(run: Invocation) -> int:
     """Copy all entries between the two storage backends in ``-config``, or abandon a migration with ``-reset``."""
+    from ...common.logs import logs
+    from ...common.logs.log_levels import LEVELS
     from ...server.config import ConfigError
     from ...server.mounts.entry_names import ordered
-    from ...server.process import migration
-    from ...server.telemetry.logs import logs
-    from ...server.telemetry.logs.log_levels import LEVELS
+    from ...server.offline import migrate as migration
 
     if not (path := run.flags.get_string("config")):
         raise CommandError("Must specify exactly one config path using -config", 1)

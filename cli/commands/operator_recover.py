@@ -32,7 +32,7 @@ class Survivor(NamedTuple):
 
 def recover(run: Invocation) -> int:
     """Run the recovery, and convert storage errors to a CommandError."""
-    from ...framework.errors import CaveauError
+    from ...common.errors import CaveauError
 
     try:
         return _recover(run)

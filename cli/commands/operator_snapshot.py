@@ -23,7 +23,7 @@ from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys
 
 if TYPE_CHECKING:
-    from ...server.maintenance.snapshots.reader import SnapshotReader
+    from ...server.snapshots.reader import SnapshotReader
     from ...storage.seals.group import ServerSeal
 
 _PATH = "sys/storage/raft/snapshot"
@@ -120,7 +120,7 @@ def inspect(run: Invocation) -> int:
         raise CommandError("-depth must not be negative", 1)
 
     async def read_snapshot() -> tuple[dict[str, Any], dict[str, Any]]:
-        from ...server.maintenance.snapshots.reader import open_snapshot
+        from ...server.snapshots.reader import open_snapshot
 
         # Keys can only unseal Caveau's own snapshots, so Vault's are accepted only without keys.
         async with open_snapshot(
@@ -164,7 +164,7 @@ def diff(run: Invocation) -> int:
     shares = read_shares(run)
 
     async def compare() -> dict[str, Any]:
-        from ...server.maintenance.snapshots.reader import diff_snapshots, open_snapshot
+        from ...server.snapshots.reader import diff_snapshots, open_snapshot
 
         older, newer = map(_snapshot_path, run.args)
         async with open_snapshot(older) as before, open_snapshot(newer) as after:
@@ -197,7 +197,7 @@ def recover(run: Invocation) -> int:
     shares = read_shares(run)
 
     async def read() -> tuple[list[str], list[tuple[str, str, dict[str, Any]]]]:
-        from ...server.maintenance.snapshots.reader import SecretDeleted, open_snapshot
+        from ...server.snapshots.reader import SecretDeleted, open_snapshot
 
         namespace_path = f"{namespace}/" if namespace else ""
         async with open_snapshot(_snapshot_path(file)) as snapshot:
@@ -286,7 +286,7 @@ async def unseal_snapshot(
 
 async def _unseal_with_static_key(snapshot: SnapshotReader, keys: list[str]) -> None:
     """Unseal with the owner's saved key of a ``static`` seal. With ``-config``, the server's own copy would be used."""
-    from ...framework.errors import InvalidRequest
+    from ...common.errors import InvalidRequest
     from ...storage.seals import WrongSealKey
     from ...storage.seals.group import SealGroup
     from ...storage.seals.static import StaticSeal, decode_key
@@ -308,7 +308,7 @@ async def _unseal_with_static_key(snapshot: SnapshotReader, keys: list[str]) -> 
 
 def _run_async(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run the coroutine function ``work``, and convert snapshot, configuration and file errors to a CommandError."""
-    from ...framework.errors import CaveauError
+    from ...common.errors import CaveauError
     from ...server.config import ConfigError
 
     with _handle_file_errors(run.args[0]):
@@ -321,7 +321,7 @@ def _run_async(run: Invocation, work: Callable[[], Coroutine[Any, Any, T]]) -> T
 @contextlib.contextmanager
 def _handle_file_errors(path: str) -> Iterator[None]:
     """Convert file and snapshot errors raised in the block to a CommandError that names the file."""
-    from ...framework.errors import CaveauError
+    from ...common.errors import CaveauError
 
     try:
         yield

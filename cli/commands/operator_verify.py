@@ -19,7 +19,7 @@ from ..invocation import Invocation
 from .operator_snapshot import UNSEAL_FLAGS, read_shares, unseal_snapshot
 
 if TYPE_CHECKING:
-    from ...server.maintenance.snapshots.reader import SnapshotReader
+    from ...server.snapshots.reader import SnapshotReader
 
 _VERIFY_PATH, _REPAIR_PATH = "sys/storage/verify", "sys/storage/repair"
 _POLL_INTERVAL_SECONDS = 0.2
@@ -196,7 +196,7 @@ def _keys_of_named_entries(names: Sequence[str], problems: list[dict[str, str]])
 
 def _read_entries(snapshot: str, keys: list[str]) -> dict[str, str]:
     """Return the encrypted entries of a snapshot at ``keys``, in base64. The server checks that they decrypt."""
-    from ...framework.errors import CaveauError
+    from ...common.errors import CaveauError
     from ...storage.snapshots import unpack
     from ...storage.snapshots.scratch import temporary_directory
     from ...storage.snapshots.state import read_entries
@@ -211,9 +211,9 @@ def _read_entries(snapshot: str, keys: list[str]) -> dict[str, str]:
 
 def _verify_path(run: Invocation, path: Path) -> tuple[dict[str, Any], dict[str, str]]:
     """Verify a snapshot or the storage of a stopped server, and return the report with the advice that applies."""
-    from ...framework.errors import CaveauError, StoreInUse
+    from ...common.errors import CaveauError, StoreInUse
     from ...server.config import ConfigError
-    from ...server.maintenance.integrity.offline import verify_directory, verify_snapshot_file
+    from ...server.repair.offline import verify_directory, verify_snapshot_file
 
     shares = read_shares(run)
     has_keys = bool(shares or run.flags.get_strings("config"))

@@ -6,8 +6,8 @@ import datetime
 from collections.abc import Callable, Iterator, Mapping
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from ...common.clock import parse_rfc3339
 from ...common.durations import format_duration
-from ...framework.clock import parse_rfc3339
 from ...framework.wire import parse_duration
 from ..client import APIError, normalize_path
 from ..invocation import Invocation

@@ -59,8 +59,8 @@ def format_(run: Invocation) -> int:
     """Validate an HCL policy file and format it in place. Raises CommandError if formatting would change its
     meaning.
     """
-    from ...framework.errors import InvalidRequest
-    from ...framework.formats import hcl
+    from ...common.errors import InvalidRequest
+    from ...common.formats import hcl
     from ...server.access.policy import parse_policy
     from .. import outputs
     from ..hcl_format import format_hcl, is_equivalent
@@ -89,8 +89,8 @@ def format_(run: Invocation) -> int:
 
 def test(run: Invocation) -> int:
     """Run the policy tests in a configuration directory, without a server."""
-    from ...server.maintenance.apply.entry import ConfigFilesError
-    from ...server.maintenance.apply.permissions import check_files
+    from ...server.apply.entry import ConfigFilesError
+    from ...server.apply.permissions import check_files
 
     try:
         count = asyncio.run(check_files(load_configuration(run)))

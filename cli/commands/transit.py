@@ -81,8 +81,8 @@ def _wrap_key(key: bytes, wrapping_key_pem: str, hash_function: Any) -> str:
     from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
     from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
+    from ...common.errors import InvalidRequest
     from ...engines.transit import key_wrapping
-    from ...framework.errors import InvalidRequest
 
     try:
         recipient = load_pem_public_key(wrapping_key_pem.encode())

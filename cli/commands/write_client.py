@@ -9,7 +9,7 @@ import zipfile
 from pathlib import Path
 
 from ... import __version__
-from ...framework.host.files import write_private
+from ...common.host.files import write_private
 from ..command import ONE, Command
 from ..errors import CommandError
 from ..invocation import Invocation
@@ -17,17 +17,10 @@ from ..invocation import Invocation
 _ROOT = Path(__file__).parents[2]
 # tests/cli/commands/test_write_client.py follows the imports of each command, and names any module that is missing.
 _MODULES = """
-    common/**/* cli/* cli/commands/* agent/program/**/* agent/template/*
-    agent/errors agent/held_secret agent/inheritance agent/lifetimes agent/process_tree agent/supervisor agent/tokens
-    agent/variables clouds/aws/files clouds/aws/signature clouds/aws_hosts
-    framework/backoff framework/clock framework/errors framework/event_types
-    framework/records framework/trials framework/wire framework/clients/proxies framework/tls/trust
-    framework/formats/cidr framework/formats/globs framework/formats/go_dates
-    framework/formats/gotemplate/*
-    framework/formats/hcl framework/formats/jsontext framework/formats/regex framework/formats/yamltext
-    framework/host/files framework/host/install_command framework/host/optional_packages framework/host/owners
-    framework/host/paths framework/host/systemd
-    server/telemetry/logs/log_levels server/telemetry/logs/logs storage/snapshot_file
+    common/**/* cli/* cli/commands/* cli/machines/* delivery/**/* agent/template/* agent/errors agent/held_secret
+    agent/inheritance agent/lifetimes agent/process_tree agent/supervisor agent/tokens agent/variables clouds/aws/files
+    clouds/aws/signature clouds/aws_hosts framework/trials framework/wire framework/formats/jsontext
+    framework/formats/yamltext storage/snapshot_file
 """
 _DATA_FILES = ("cli/commands/kv_warnings.json",)
 _SHEBANG = b"#!/usr/bin/env python3\n"

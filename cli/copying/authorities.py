@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ...server.maintenance.apply.api import ApiError
+from ...server.apply.api import ApiError
 from .owner import CONFIGURATION_PATH
 from .servers import Data, Mount, NotCopied, ServerPair
 

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ...framework.adoption import is_restriction as restricts
-from ...server.maintenance.apply.api_schema import ApiSchema
-from ...server.maintenance.apply.compare import is_equivalent
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.compare import is_equivalent
 
 Fields = Mapping[str, Mapping[str, Any]]
 

@@ -9,7 +9,7 @@ import json
 import re
 from collections.abc import AsyncIterator, Iterable, Iterator, Mapping
 
-from ...framework.errors import CaveauError
+from ...common.errors import CaveauError
 from ...server.access.policy import parse_policy
 from ...server.access.policy.kv_grants import (
     V1_ENDPOINTS,

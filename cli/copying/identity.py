@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Mapping
 
-from ...server.maintenance.apply.api import ApiError
+from ...server.apply.api import ApiError
 from ..http_api import HttpApi
 from .servers import Data, NotCopied, ServerPair, differs
 

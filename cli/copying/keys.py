@@ -10,7 +10,7 @@ from base64 import b64decode, b64encode
 from contextlib import suppress
 from typing import Any
 
-from ...server.maintenance.apply.api import ApiError
+from ...server.apply.api import ApiError
 from .. import values
 from .servers import Data, Mount, NotCopied, ServerPair
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection
 
-from ...server.maintenance.apply.owned import BUILTIN_OBJECTS, list_names
+from ...server.apply.owned import BUILTIN_OBJECTS, list_names
 from .servers import ServerPair
 
 _SHARED_FOLDERS = (

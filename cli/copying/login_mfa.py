@@ -11,9 +11,9 @@ from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager
 from functools import partial
 
-from ...server.identity.mfa_records import PERSONAL_AUTH_TYPES
-from ...server.maintenance.apply.api_schema import ApiSchema
-from ...server.maintenance.apply.fingerprints import Fingerprints
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.fingerprints import Fingerprints
+from ...server.identity.store.mfa_records import PERSONAL_AUTH_TYPES
 from ..values import encode_json
 from .servers import Data, NotCopied, ServerPair, differs
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
-from ...server.maintenance.apply.objects import as_written, request_for
+from ...server.apply.objects import as_written, request_for
 from .authorities import (
     check_ssh_ca,
     copy_pki_default_issuer,

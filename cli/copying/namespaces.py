@@ -8,10 +8,10 @@ from contextlib import nullcontext, suppress
 from functools import partial
 from typing import NamedTuple
 
-from ...server.maintenance.apply.api import ApiError
-from ...server.maintenance.apply.api_schema import ApiSchema
-from ...server.maintenance.apply.compare import has_other_settings
-from ...server.maintenance.apply.owned import BUILTIN_MOUNT_TYPES
+from ...server.apply.api import ApiError
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.compare import has_other_settings
+from ...server.apply.owned import BUILTIN_MOUNT_TYPES
 from ...server.mounts.mounts import with_alias_case
 from ..http_api import HttpApi
 from .grants import copy_grants

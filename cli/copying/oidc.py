@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from functools import partial
 
-from ...server.maintenance.apply.owned import BUILTIN_OBJECTS, is_unmodified_builtin
+from ...server.apply.owned import BUILTIN_OBJECTS, is_unmodified_builtin
 from .servers import Data, NotCopied, ServerPair
 
 _OIDC_PATH = "identity/oidc"

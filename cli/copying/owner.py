@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from typing import Any
 
-from ...server.maintenance.apply.api import ApiError
-from ...server.maintenance.apply.compare import is_equivalent
+from ...server.apply.api import ApiError
+from ...server.apply.compare import is_equivalent
 from ..http_api import HttpApi
 
 CONFIGURATION_PATH = "sys/config/state/sanitized"

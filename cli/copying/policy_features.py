@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import replace
 from itertools import combinations
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...server.access.policy.parse import Rule, parse_policy
 
 _OPTIONAL_CAPABILITIES = ("recover", "scan", "subscribe")

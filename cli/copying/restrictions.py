@@ -10,7 +10,7 @@ import re
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Final
 
-from ...server.maintenance.apply.api import ApiError
+from ...server.apply.api import ApiError
 from ..http_api import HttpApi
 from .login_mfa import ENFORCEMENTS_PATH, METHODS_PATH, supports_passkeys, two_factor_status
 from .policy_features import reductions

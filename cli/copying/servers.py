@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iter
 from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
-from ...server.maintenance.apply.api import MAX_CONCURRENT_REQUESTS, ApiError
-from ...server.maintenance.apply.api_schema import ApiSchema
-from ...server.maintenance.apply.compare import is_equivalent
-from ...server.maintenance.apply.objects import Resource
-from ...server.maintenance.apply.owned import list_names
+from ...server.apply.api import MAX_CONCURRENT_REQUESTS, ApiError
+from ...server.apply.api_schema import ApiSchema
+from ...server.apply.compare import is_equivalent
+from ...server.apply.objects import Resource
+from ...server.apply.owned import list_names
 from .. import values
 from ..http_api import HttpApi
 from . import dropped

@@ -155,8 +155,8 @@ def plan_restore(saved: SavedAddress, flags: Flags) -> AddressChange:
 
 def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str, *, keep: bool) -> Iterator[str]:
     """Let passkeys follow the public address if their only origin was the old one, unless ``keep`` is set."""
-    from ...server.identity.passkey_records import RelyingParty
     from ...server.identity.passkeys.origins import with_public_address
+    from ...server.identity.store.passkey_records import RelyingParty
 
     if not before:
         return

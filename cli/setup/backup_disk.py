@@ -8,7 +8,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from ...framework.host.paths import exists, is_mount_point
+from ...common.host.paths import exists, is_mount_point
 from ..client import Client
 from ..errors import CommandError
 from . import backup_mount, snapshot

@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ...framework.host.files import sync_path, write_private
-from ...framework.host.paths import exists, is_file, list_directory
+from ...common.host.files import sync_path, write_private
+from ...common.host.paths import exists, is_file, list_directory
 from ..errors import CommandError
 from . import own_files
 from .installation import is_hidden, is_sandboxed

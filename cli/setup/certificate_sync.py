@@ -6,7 +6,7 @@ import json
 import os
 from pathlib import Path
 
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from ..errors import CommandError
 from . import configuration, own_files
 from .external_certificate import CertificateFiles, read_source

@@ -17,8 +17,8 @@ from typing import Any, NamedTuple
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from ...framework.clock import system_datetime
-from ...framework.errors import CaveauError, InvalidRequest
+from ...common.clock import system_datetime
+from ...common.errors import CaveauError, InvalidRequest
 from ...framework.tls.certificates import alternative_names, certificate, common_name, key_pem, new_key
 from ...server.process.kubernetes.api import KubernetesObject
 from .configuration import generate_password

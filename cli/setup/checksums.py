@@ -6,7 +6,7 @@ import json
 import zlib
 from pathlib import Path
 
-from ...framework.host.paths import is_directory
+from ...common.host.paths import is_directory
 
 _FILE_NAME = "checksums.json"
 

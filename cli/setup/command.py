@@ -9,7 +9,7 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from ... import __version__
-from ...framework.host.paths import exists, is_file, list_directory
+from ...common.host.paths import exists, is_file, list_directory
 from ...storage import unfinished_restore
 from .. import terminal
 from ..client import APIError, ClientError

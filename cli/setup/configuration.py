@@ -14,9 +14,9 @@ from ipaddress import ip_address, ip_network
 from pathlib import Path
 from string import Template
 
+from ...common.host.files import write_private
+from ...common.host.paths import exists
 from ...framework.formats.public_suffixes import registrable_domain
-from ...framework.host.files import write_private
-from ...framework.host.paths import exists
 from ..errors import CommandError
 from ..service_environment import service_environment
 from . import own_files

@@ -30,8 +30,8 @@ async def adapt_schedules(site: Site, view: ReadView) -> tuple[dict[str, bytes |
     All schedules lose their status, which describes the old machine, and are therefore due. The daily one follows the
     setup's directory, which depends on the user, unless the owner has chosen another.
     """
-    from ...server.maintenance.snapshots.ledger import FileLedger
-    from ...server.maintenance.snapshots.records import CONFIG_PREFIX, Schedule, ledger_key, void_ledgers
+    from ...server.snapshots.ledger import FileLedger
+    from ...server.snapshots.records import CONFIG_PREFIX, Schedule, ledger_key, void_ledgers
 
     changes = await void_ledgers(view)
     if not (raw := await view.get(CONFIG_PREFIX + _NAME)):

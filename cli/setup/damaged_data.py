@@ -5,8 +5,8 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from ...framework.errors import CaveauError, StorageDamaged, StoreInUse
-from ...framework.host.files import replace_durably
+from ...common.errors import CaveauError, StorageDamaged, StoreInUse
+from ...common.host.files import replace_durably
 from ..errors import CommandError
 from .service import Service
 from .site import Site
@@ -50,7 +50,7 @@ def _is_damaged(site: Site, key: str) -> bool:
     Raises CommandError if the check fails for a reason that says nothing about the data, such as a full disk.
     """
     from ...server.config import ConfigError
-    from ...server.offline.repair.run import HasPeers
+    from ...server.repair.stopped.run import HasPeers
 
     try:
         return _dry_run_finds_damage(site, key)
@@ -67,8 +67,8 @@ def _is_damaged(site: Site, key: str) -> bool:
 def _dry_run_finds_damage(site: Site, key: str) -> bool:
     """Run a repair that changes nothing, and return whether it finds damage. Raises CaveauError, ConfigError and
     OSError."""
-    from ...server.offline.repair.keys import Credentials, KeysDoNotFit
-    from ...server.offline.repair.run import NoData, Request, repair
+    from ...server.repair.stopped.keys import Credentials, KeysDoNotFit
+    from ...server.repair.stopped.run import NoData, Request, repair
     from ...storage.repair.alarm import Alarm
     from ...storage.repair.check import check_files
     from ...storage.repair.location import Location

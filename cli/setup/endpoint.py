@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .. import terminal
 from ..errors import CommandError
 from ..flags import Flags

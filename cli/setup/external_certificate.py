@@ -14,7 +14,7 @@ from pathlib import Path
 from stat import S_ISLNK
 from typing import NamedTuple
 
-from ...framework.host.paths import is_file
+from ...common.host.paths import is_file
 from ..errors import CommandError
 from .site import Site
 
@@ -37,7 +37,7 @@ class CertificateFiles(NamedTuple):
         from cryptography.exceptions import UnsupportedAlgorithm
         from cryptography.hazmat.primitives import serialization
 
-        from ...framework.clock import system_datetime
+        from ...common.clock import system_datetime
 
         try:
             chain = x509.load_pem_x509_certificates(_read_file(self.tls_cert_file))

@@ -113,7 +113,7 @@ class AdminClient(LocalServer):
 
     def link_to_damaged_entity(self) -> str:
         """Return the storage key that leads from ``admin`` to its entity if that entity is unreadable, or else ""."""
-        from ...server.identity.records import name_key
+        from ...server.identity.store.records import name_key
 
         accessor = self._accessor()
         try:

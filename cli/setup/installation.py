@@ -21,9 +21,9 @@ from contextlib import suppress
 from pathlib import Path
 
 from ... import __version__
-from ...framework.host.files import replace_durably
-from ...framework.host.install_command import origin_executable, record_origin
-from ...framework.host.paths import exists, is_directory, is_file
+from ...common.host.files import replace_durably
+from ...common.host.install_command import origin_executable, record_origin
+from ...common.host.paths import exists, is_directory, is_file
 from .. import terminal
 from ..errors import CommandError
 from . import checksums, launcher

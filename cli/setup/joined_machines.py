@@ -6,9 +6,9 @@ import asyncio
 from collections.abc import Iterable
 from contextlib import suppress
 
+from ...common.errors import CaveauError
+from ...common.host.paths import list_directory
 from ...common.text import printable
-from ...framework.errors import CaveauError
-from ...framework.host.paths import list_directory
 from ..client import Client
 from .site import Site
 from .snapshot import read_machine_names

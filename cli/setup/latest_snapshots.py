@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from ...framework.errors import CaveauError
-from ...framework.host.paths import list_directory
+from ...common.errors import CaveauError
+from ...common.host.paths import list_directory
 from ..client import Client
 from .site import Site
 from .snapshot import decrypted
@@ -34,7 +34,7 @@ def find_lacking(site: Site) -> list[str]:
 
 
 async def _read_lacking(site: Site, snapshot: Path) -> list[str]:
-    from ...server.maintenance.snapshots.records import CONFIG_PREFIX, Schedule
+    from ...server.snapshots.records import CONFIG_PREFIX, Schedule
     from ...server.version_history import VERSIONS_KEY
 
     async with decrypted(site, snapshot) as view:

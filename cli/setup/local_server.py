@@ -7,7 +7,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from ...framework.host.paths import exists, is_file
+from ...common.host.paths import exists, is_file
 from ..client import APIError, Client, ClientError
 from ..client_settings import Settings
 from ..errors import CommandError

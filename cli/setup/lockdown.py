@@ -14,8 +14,8 @@ import tempfile
 from functools import partial
 from pathlib import Path
 
-from ...framework.errors import CaveauError
-from ...framework.host.paths import exists
+from ...common.errors import CaveauError
+from ...common.host.paths import exists
 from .. import terminal
 from ..commands import operator_lockdown
 from ..errors import CommandError

@@ -7,7 +7,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import NamedTuple
 
-from ...framework.host.paths import is_file, list_directory
+from ...common.host.paths import is_file, list_directory
 
 
 class _Snapshot(NamedTuple):

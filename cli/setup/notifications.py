@@ -8,7 +8,7 @@ import socket
 import sys
 from typing import NamedTuple
 
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from .. import terminal
 from ..errors import CommandError
 from ..invocation import Invocation
@@ -103,7 +103,7 @@ def _try_heartbeat(url: str) -> str:
     import asyncio
 
     from ...server.config.values import SECRET_URL
-    from ...server.process.notifications.heartbeat import send_heartbeat
+    from ...server.notifications.heartbeat import send_heartbeat
 
     try:
         SECRET_URL.parse(url)
@@ -142,7 +142,7 @@ def store(site: Site, urls: Urls) -> None:
 
 def _with_heartbeat(site: Site, url: str) -> str:
     """Return the text of the configuration, which has a ``notify`` block, with this heartbeat URL."""
-    from ...framework.formats.hcl import Block, parse
+    from ...common.formats.hcl import Block, parse
 
     text, directive = site.config_file.read_text(), f"heartbeat_url = {configuration.quote_hcl(url)}"
     block = next(item for item in parse(text).items if item.key.lower() == "notify")
@@ -163,7 +163,7 @@ def _reference(site: Site) -> str:
 
 
 def _has_block(site: Site) -> bool:
-    from ...framework.formats.hcl import parse
+    from ...common.formats.hcl import parse
 
     load_config(site)  # reports a syntax error
     return any(item.key.lower() == "notify" for item in parse(site.config_file.read_text()).items)
@@ -172,8 +172,8 @@ def _has_block(site: Site) -> bool:
 def _send_test(url: str) -> None:
     import asyncio
 
-    from ...server.process.notifications.delivery import deliver
-    from ...server.process.notifications.message import Message
+    from ...server.notifications.delivery import deliver
+    from ...server.notifications.message import Message
 
     body = f"This is a test from Caveau on {socket.gethostname()}. It will report its problems here."
     if error := asyncio.run(deliver([url], Message("Caveau: test notification", body, "info"))).error:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from .. import terminal
 from . import own_files
 from .local_server import LocalServer

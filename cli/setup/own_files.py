@@ -8,7 +8,7 @@ import secrets
 from contextlib import suppress
 from pathlib import Path
 
-from ...framework.host.files import write_private
+from ...common.host.files import write_private
 from .. import terminal
 from .earlier_files import is_from_earlier_release
 from .site import Site

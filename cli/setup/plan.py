@@ -7,7 +7,7 @@ import sys
 from pathlib import Path
 
 from ... import __version__
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from ...storage.unfinished_restore import has_data
 from ..client import ClientError
 from ..errors import CommandError

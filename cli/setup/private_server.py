@@ -13,7 +13,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
-from ...framework.host.files import write_private
+from ...common.host.files import write_private
 from ..service_environment import service_variables
 from . import configuration
 from .first_login import AdminClient

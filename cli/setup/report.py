@@ -10,7 +10,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from urllib.parse import urlsplit
 
-from ...framework.host.files import write_private
+from ...common.host.files import write_private
 from .. import terminal
 from ..invocation import Invocation
 from . import installation, own_ca

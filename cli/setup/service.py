@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
-from ...framework.host.paths import exists, is_directory, is_file
+from ...common.host.paths import exists, is_directory, is_file
 from ..errors import CommandError
 from . import own_files
 from .installation import LINK_PATH

@@ -9,7 +9,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from ...framework.host.paths import exists, is_directory
+from ...common.host.paths import exists, is_directory
 from ..errors import CommandError
 from ..flags import Flags
 

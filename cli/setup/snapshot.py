@@ -16,9 +16,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from ...framework.errors import CaveauError
-from ...framework.host.files import replace_durably
-from ...framework.host.paths import exists
+from ...common.errors import CaveauError
+from ...common.host.files import replace_durably
+from ...common.host.paths import exists
 from ...storage import unfinished_restore
 from ..errors import CommandError
 from ..service_environment import service_environment
@@ -49,7 +49,7 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
     ``key`` stands in for a missing key file. This changes nothing, and needs no configuration file.
     """
     from ...framework.toolkit.intact_reads import IntactView
-    from ...server.maintenance.snapshots.reader import open_snapshot
+    from ...server.snapshots.reader import open_snapshot
     from ...storage.snapshot_file import incomplete_reason
     from ...storage.store import Store
 
@@ -80,7 +80,7 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
 async def decrypted(site: Site, snapshot: Path) -> AsyncIterator[ReadView]:
     """Open a snapshot with the server's seal. Raises CaveauError and OSError."""
     from ...framework.toolkit.intact_reads import IntactView
-    from ...server.maintenance.snapshots.reader import open_snapshot
+    from ...server.snapshots.reader import open_snapshot
     from ...storage.store import Store
 
     async with open_snapshot(snapshot) as reader:
@@ -91,7 +91,7 @@ async def decrypted(site: Site, snapshot: Path) -> AsyncIterator[ReadView]:
 async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
     """Return the AppRoles of the root namespace that have an entity. Raises CaveauError and OSError."""
     from ...framework.toolkit.folder import Folder
-    from ...server.identity.records import Entity
+    from ...server.identity.store.records import Entity
     from ...server.mounts.layout import ROOT
 
     async with decrypted(site, snapshot) as view:
@@ -105,7 +105,7 @@ async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
 
 async def read_recovery_shares(site: Site, snapshot: Path) -> list[str]:
     """Return a threshold of shares of the recovery key, which the unseal key decrypts. Raises CaveauError."""
-    from ...server.maintenance.snapshots.reader import open_snapshot
+    from ...server.snapshots.reader import open_snapshot
     from ...storage import shamir
     from ...storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG
 
@@ -248,10 +248,10 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     """Create a single Raft node with the snapshot's entries, and return ``NewData.is_scheduled``."""
     from ...framework.toolkit.intact_reads import IntactView
     from ...server.cluster.store import ClusterStore
-    from ...server.maintenance.snapshots.local_directories import accept_snapshots
-    from ...server.maintenance.snapshots.reader import SnapshotReader
-    from ...server.maintenance.snapshots.server_snapshots import NOT_RESTORED
     from ...server.process.parts import make_store
+    from ...server.snapshots.local_directories import accept_snapshots
+    from ...server.snapshots.reader import SnapshotReader
+    from ...server.snapshots.server_snapshots import NOT_RESTORED
     from ...storage.snapshots import State
     from ...storage.snapshots.verification import verify_snapshot
     from ...storage.store import Store
@@ -283,7 +283,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
 async def _read_address(view: ReadView, port: int) -> SavedAddress | None:
     """Return the stored address. Without one, infer it from the passkey origin or the server's latest certificate."""
     from ...server.config.public_address import ADDRESS_KEY, PublicAddress
-    from ...server.identity.passkey_records import CONFIG_NAME, PasskeyStore
+    from ...server.identity.store.passkey_records import CONFIG_NAME, PasskeyStore
     from ...server.mounts.layout import ROOT
     from ...server.process.certificates.mount import STORAGE_PREFIX
     from ...server.process.certificates.pair import CertificatePair

@@ -6,7 +6,7 @@ import shutil
 from collections.abc import Callable
 from pathlib import Path
 
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from ..errors import CommandError
 from ..invocation import Invocation
 from . import backup_mount, certificate_sync, configuration, installation, own_files, report

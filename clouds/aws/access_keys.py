@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ...common.clock import parse_rfc3339
 from ...framework.clients.json_api import settle
-from ...framework.clock import parse_rfc3339
 from ...framework.engine import System
 from ...framework.messages import Intent
 from .api import NO_SUCH_ENTITY, AssumedRole, AwsApi, AwsError, C

@@ -13,11 +13,11 @@ from typing import Generic, TypeVar
 from urllib.parse import urlencode, urlsplit
 from xml.etree import ElementTree
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest, ServiceFailed
+from ...common.records import record_class
 from ...framework.clients.http_client import BaseHttpClient, TransportError
 from ...framework.clients.retries import TRANSIENT_STATUSES, AwsRetries
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest, ServiceFailed
-from ...framework.records import record_class
 from ..aws_hosts import get_partition, regional_host
 from ..server_credentials import Permission, check_recipients
 from .arn import Principal

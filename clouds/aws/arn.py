@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Self
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 
 _KINDS = ("user", "role", "assumed-role", "instance-profile")
 

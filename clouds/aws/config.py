@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import field, replace
 from typing import Annotated, Self
 
+from ...common.records import record_class
 from ...framework.params import Field, Params
-from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PASTED

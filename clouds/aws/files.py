@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 from collections.abc import Mapping
 
-from ...framework.host.optional_packages import MissingExtra, extra
+from ...common.host.optional_packages import MissingExtra, extra
 from .signature import Credentials
 
 _BOTOCORE_SETTINGS = frozenset({

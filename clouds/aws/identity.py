@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
+from ...common.clock import Clock, parse_rfc3339
 from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, TransportError
-from ...framework.clock import Clock, parse_rfc3339
 from ...framework.messages import NOTHING
 from ..aws_hosts import sts_host
 from . import files

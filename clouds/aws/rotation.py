@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
+from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest
 from ...framework.leases import recover
 from ...framework.messages import Intent, Request, Response
 from ...framework.params import NoParams

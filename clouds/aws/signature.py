@@ -9,7 +9,7 @@ from dataclasses import field
 from datetime import UTC, datetime
 from urllib.parse import quote
 
-from ...framework.records import record_class
+from ...common.records import record_class
 
 EMPTY_BODY_DIGEST = hashlib.sha256().hexdigest()
 """The digest of an empty body."""

@@ -8,11 +8,11 @@ from collections.abc import AsyncIterator, Mapping
 from typing import Any
 from urllib.parse import parse_qsl, quote, urlencode, urlsplit
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
 from ...framework.clients import json_api
 from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient
-from ...framework.clock import Clock
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ..server_credentials import Permission, check_recipients
 from . import identity

@@ -9,9 +9,9 @@ import uuid
 from collections.abc import Mapping
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.records import record_class
 from ...framework.clients.json_api import ApiError
-from ...framework.clock import rfc3339
-from ...framework.records import record_class
 from .api import AzureClient
 
 RESOURCE_NOT_FOUND = b"Request_ResourceNotFound"

@@ -7,10 +7,10 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any, Self
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
-from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PASTED, SECONDS

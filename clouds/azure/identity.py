@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.optional_packages import extra
+from ...common.errors import InvalidRequest
+from ...common.host.optional_packages import extra
 
 METADATA_URL = "http://169.254.169.254"
 """The metadata service of a virtual machine."""

@@ -6,10 +6,10 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, TypeVar
 
+from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest
 from ...framework.leases import recover
 from ...framework.messages import Intent, Request, Response
 from ...framework.params import NoParams

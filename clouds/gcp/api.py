@@ -13,16 +13,16 @@ from pathlib import Path
 from typing import Any, ClassVar, TypeVar
 from urllib.parse import quote, urlencode
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
+from ...common.host.optional_packages import extra
+from ...common.records import record_class
 from ...framework.clients import json_api
 from ...framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, BaseHttpClient, HttpClient
-from ...framework.clock import Clock
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import parse_object
 from ...framework.formats.web_tokens import sign_token
-from ...framework.host.optional_packages import extra
 from ...framework.messages import NOTHING
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.toolkit.stored_config import StoredConfig
 from ..server_credentials import Permission, check_recipients

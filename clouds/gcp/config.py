@@ -9,10 +9,10 @@ from typing import Annotated, Any, Self
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.messages import NOTHING
 from ...framework.params import Field, Params
-from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings, check_url
 from ...framework.wire import PAIRS

@@ -9,9 +9,9 @@ from base64 import b64decode
 from collections.abc import Mapping
 from typing import Any
 
+from ...common.clock import parse_rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.clients.json_api import ApiError
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import InvalidRequest
 from .api import GoogleClient
 
 DEFAULT_KEY_ALGORITHM, DEFAULT_KEY_TYPE = "KEY_ALG_RSA_2048", "TYPE_GOOGLE_CREDENTIALS_FILE"

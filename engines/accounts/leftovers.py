@@ -10,7 +10,7 @@ from typing import ClassVar
 
 import orjson
 
-from ...framework.errors import CaveauError
+from ...common.errors import CaveauError
 from ...framework.listing import list_recursive
 from ...framework.problems import AdvanceNotice, Job
 from ...framework.storage import View

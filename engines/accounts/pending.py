@@ -12,7 +12,7 @@ from typing import Protocol
 
 import orjson
 
-from ...framework.errors import CaveauError, InvalidRequest
+from ...common.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact
 

@@ -24,10 +24,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, ClassVar, Generic, TypeVar
 
+from ...common.errors import CaveauError, Conflict, InvalidRequest, Unavailable
+from ...common.records import record_class
 from ...framework import Context, Engine, Intent, System
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import CaveauError, Conflict, InvalidRequest, Unavailable
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ..failures import notify_on_failure

@@ -13,10 +13,10 @@ from uuid import uuid4
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Context, Field, Intent, Params, Request, Response, recover
-from ...framework.errors import InvalidRequest
 from ...framework.messages import Trial
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import from_stored, tuples
 from ...framework.toolkit.stored_config import KEY, StoredConfig, changed_address_warnings, check_url

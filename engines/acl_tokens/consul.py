@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Annotated, Any, Self
 from uuid import uuid4
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Lease, NoParams, Params, Request, Response, read, renew, revoke, update
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRINGS, Wire
 from ..issuing_server import report_if_elsewhere, with_server

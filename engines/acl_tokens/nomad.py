@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import (
     Field,
     Intent,
@@ -21,9 +23,7 @@ from ...framework import (
     revoke,
     update,
 )
-from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.routes import Declaration, list_
 from ...framework.settings import Settings
 from ...framework.storage import ReadView

@@ -6,8 +6,8 @@ from abc import abstractmethod
 from secrets import randbelow
 from typing import Generic, TypeVar
 
+from ...common.errors import InvalidRequest
 from ...framework import Request, Response, read
-from ...framework.errors import InvalidRequest
 from ...framework.settings import Settings
 from ..failures import notify_on_failure
 from ..stored_roles import RoleName, RoleRoutes

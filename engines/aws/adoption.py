@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ...common.errors import InvalidRequest
 from ...framework.adoption import NewMount, OldMount, epoch_seconds, report_unknown, seconds, skip_on_error
-from ...framework.errors import InvalidRequest
 from ...framework.settings import Settings
 from ...framework.storage import View
 from ...framework.stored_record import tuples

@@ -10,9 +10,9 @@ from ...clouds.aws.config import AwsConfig, normalize_url
 from ...clouds.aws.rotation import AwsRoot
 from ...clouds.aws_hosts import PARTITIONS, partition_of, regional_host
 from ...common.durations import format_duration
+from ...common.errors import InvalidRequest, NotFound, existing
+from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, read, update
-from ...framework.errors import InvalidRequest, NotFound, existing
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import PASTED, SECONDS

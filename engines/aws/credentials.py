@@ -7,10 +7,10 @@ from dataclasses import replace
 from typing import Annotated
 
 from ...clouds.aws.api import AwsApi, AwsError
+from ...common.errors import InvalidRequest
 from ...framework import Context, Field, Intent, Lease, Request, Response, read, renew, revoke, update
 from ...framework.clients.json_api import settle
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import InvalidRequest
 from ...framework.leases import recover as recovers
 from ...framework.storage import View
 from ...framework.wire import SECONDS

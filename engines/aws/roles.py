@@ -6,10 +6,10 @@ import re
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, Response, update
-from ...framework.errors import InvalidRequest
 from ...framework.formats.jsontext import dumps, loads
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import LIMITS, PAIRS, SECONDS
 from ..stored_roles import RoleName, RoleRoutes

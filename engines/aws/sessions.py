@@ -7,8 +7,8 @@ from typing import Any
 from urllib.parse import unquote
 
 from ...clouds.aws.api import AwsApi, AwsError, Element, parse_sts_credentials
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import InvalidRequest
+from ...common.clock import parse_rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.formats.jsontext import dumps, loads
 from .config import RootConfig
 from .roles import Role, minify_policy

@@ -10,13 +10,13 @@ from ...clouds.aws.access_keys import create_intended_key, delete_access_key, li
 from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...clouds.lost_keys import was_created_around
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
-from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord, from_stored, later_field
 from ...framework.toolkit.schedules import Schedule, normalize_schedule_changes

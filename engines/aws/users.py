@@ -5,7 +5,7 @@ from __future__ import annotations
 from ...clouds.aws.access_keys import create_access_key, delete_access_key, list_access_keys
 from ...clouds.aws.api import NO_SUCH_ENTITY, AwsApi, AwsError, Element
 from ...clouds.aws.signature import Credentials
-from ...framework.clock import parse_rfc3339
+from ...common.clock import parse_rfc3339
 from .config import RootConfig
 from .roles import Role
 

@@ -7,11 +7,11 @@ from typing import Annotated, Any
 from ...clouds.azure.api import AzureClient
 from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.rotation import RotatedApplication
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Context, Field, NoParams, Params, Request, Response, delete, read, update
-from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.toolkit.stored_config import KEY
 from ...framework.wire import PASTED, SECONDS
 

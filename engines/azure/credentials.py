@@ -11,8 +11,8 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...clouds.azure.applications import Secret, unique_name
+from ...common.errors import InvalidRequest
 from ...framework import Field, Lease, Params, Request, Response, read, renew, revoke
-from ...framework.errors import InvalidRequest
 from ...framework.wire import LOWER_NAME
 from ..failures import notify_on_failure
 from ..issuing_server import with_server

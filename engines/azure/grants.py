@@ -11,8 +11,8 @@ from collections.abc import Mapping, Sequence
 from typing import Any, TypeAlias
 
 from ...clouds.azure.api import AzureClient
+from ...common.errors import InvalidRequest
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
 from ...framework.wire import LIST, STRING, Wire
 
 Grant: TypeAlias = Mapping[str, str]

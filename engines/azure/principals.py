@@ -12,8 +12,8 @@ from typing import Any
 
 from ...clouds.azure.api import AzureClient
 from ...clouds.azure.applications import RESOURCE_NOT_FOUND, Applications
+from ...common.errors import InvalidRequest
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from .grants import API_VERSION, Grant
 

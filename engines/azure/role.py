@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import PAIRS, SECONDS
 from .grants import GRANTS, Grant, assignment_id

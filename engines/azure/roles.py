@@ -10,8 +10,8 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.azure.applications import unique_name
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, Intent, Request, Response, delete, list_, read, recover, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View

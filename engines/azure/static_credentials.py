@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, Request, read, update
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, NotFound, existing
 from .role import Metadata
 from .static_role import StaticRole, StaticSecret
 from .static_roles import StaticRoleName, StaticRoleRoutes

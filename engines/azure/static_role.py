@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any, TypeAlias
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, SIGNED_SECONDS
 from .role import Metadata

@@ -10,9 +10,9 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.azure.applications import password_credentials, unique_name
+from ...common.clock import parse_rfc3339
+from ...common.errors import CaveauError, InvalidRequest, existing
 from ...framework import Field, Intent, Params, Request, Response, delete, list_, read, update
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import CaveauError, InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.messages import Advice
 from ...framework.params import PageParams

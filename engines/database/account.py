@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from .credential_types import to_database_credential
 from .servers import DatabaseServer, Refused
 

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 
 import orjson
 
+from ...common.clock import parse_rfc3339
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.clock import parse_rfc3339
 from ...framework.storage import View
 from .connection import Connection, merge_details
 from .credential_types import CREDENTIAL_TYPES, check_config

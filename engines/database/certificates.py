@@ -9,9 +9,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ..name_templates import render
 from ..pki import certificate_builder, pem
 from ..pki.aia import Urls

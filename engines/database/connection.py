@@ -12,11 +12,11 @@ from dataclasses import field, replace
 from typing import Annotated, Any
 from urllib.parse import unquote
 
-from ...framework.errors import InvalidRequest
-from ...framework.formats.globs import matches
+from ...common.errors import InvalidRequest
+from ...common.formats.globs import matches
+from ...common.records import record_class
 from ...framework.formats.jsontext import dumps, loads
 from ...framework.params import Field
-from ...framework.records import record_class
 from ...framework.stored_record import from_stored, later_field, to_stored
 from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import STRINGS, parse_bool

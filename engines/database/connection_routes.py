@@ -9,10 +9,10 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
+from ...common.errors import CaveauError, InvalidRequest, NotFound
 from ...framework import Context, Field, NoParams, Params, Request, Response, delete, list_, read, update  # fmt: skip
 from ...framework.concurrency import tasks  # fmt: skip
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import CaveauError, InvalidRequest, NotFound
 from ...framework.leniency import vault_would_reject
 from ...framework.problems import AdvanceNotice, Job
 from ...framework.storage import ReadView, View

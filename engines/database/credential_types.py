@@ -15,8 +15,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_private_key,
 )
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_keygen
-from ...framework.errors import InvalidRequest
 from .servers import Credential, DatabaseServer
 
 _SETTINGS_BY_TYPE = {

@@ -7,9 +7,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework import Intent, Lease, Request, Response, read, recover, renew, revoke
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from ..failures import notify_on_failure
 from ..name_templates import render, shorten_name

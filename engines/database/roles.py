@@ -7,11 +7,11 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.formats.globs import matches
+from ...common.records import record_class
 from ...framework import Field, Request, Response, update
-from ...framework.errors import InvalidRequest
-from ...framework.formats.globs import matches
 from ...framework.messages import Trial
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
 from ...framework.wire import PAIRS, SECONDS, STRINGS

@@ -6,13 +6,13 @@ from contextlib import suppress
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, InvalidRequest, NotFound, existing
+from ...common.records import record_class
 from ...framework import Context, Field, Intent, Request, Response, delete, list_, read, recover, update
-from ...framework.clock import rfc3339
-from ...framework.errors import CaveauError, InvalidRequest, NotFound, existing
 from ...framework.listing import list_response
 from ...framework.messages import Advice
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import to_stored
 from ...framework.toolkit.schedules import AutomatedRotation, normalize_schedule_changes

@@ -8,8 +8,8 @@ from typing import Annotated
 
 from ...clouds.gcp.api import account_path
 from ...clouds.gcp.config import parse_key
+from ...common.records import record_class
 from ...framework import Field, Params
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from .bindings import BINDINGS, parse_bindings
 

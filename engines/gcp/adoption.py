@@ -7,8 +7,8 @@ from functools import partial
 from typing import Any
 
 from ...clouds.gcp.keys import key_file
+from ...common.errors import InvalidRequest
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from . import resources
 from .accounts import KEY, Account

@@ -14,10 +14,10 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.formats.hcl import Block, HclError
+from ...common.formats.hcl import parse as parse_hcl
 from ...framework.formats.base64text import decode_text
-from ...framework.formats.hcl import Block, HclError
-from ...framework.formats.hcl import parse as parse_hcl
 from ...framework.wire import STRING, Wire
 from . import resources
 

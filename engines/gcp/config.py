@@ -7,9 +7,9 @@ from typing import Annotated, Any
 
 from ...clouds.gcp.config import GoogleConfig
 from ...clouds.gcp.rotation import GoogleRotation
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Field, NoParams, Params, Request, Response, read, update
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.wire import SECONDS
 from ..name_templates import render
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 from ...clouds.gcp.api import account_path
+from ...common.clock import parse_rfc3339
+from ...common.errors import InvalidRequest, NotFound
+from ...common.records import record_class
 from ...framework import Field, Request, Response, delete, list_, read, update
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView
 from ...framework.wire import SECONDS

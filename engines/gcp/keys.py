@@ -17,10 +17,10 @@ from ...clouds.gcp.keys import (
     list_keys_before_create,
 )
 from ...clouds.lost_keys import was_created_around
+from ...common.records import record_class
 from ...framework import Context, Intent, Request, recover
 from ...framework.clients.json_api import ApiError, settle_if_rejected
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.records import record_class
 from ...framework.storage import View
 from .config import ConfigRoutes
 

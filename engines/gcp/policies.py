@@ -11,9 +11,9 @@ from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from ...clouds.gcp.api import GoogleClient
-from ...framework.backoff import Backoff
+from ...common.backoff import Backoff
+from ...common.errors import InvalidRequest
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
 from .resources import Resource
 
 Roles = Mapping[str, Collection[str]]

@@ -13,9 +13,9 @@ from typing import Any
 from ...clouds.gcp.api import GoogleClient, account_path
 from ...clouds.gcp.config import parse_key
 from ...clouds.gcp.keys import delete_key, key_file
+from ...common.errors import CaveauError, InvalidRequest
 from ...framework import Intent, Request, recover
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.storage import ReadView, View
 from . import policies, resources
 from .accounts import Account

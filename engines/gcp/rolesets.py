@@ -9,10 +9,10 @@ from typing import Annotated, Any
 from urllib.parse import quote
 
 from ...clouds.gcp.keys import create_key, key_file
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.clients.json_api import settle_if_rejected
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View

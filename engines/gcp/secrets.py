@@ -8,9 +8,9 @@ from typing import Annotated, Any
 from ...clouds.gcp.api import account_path
 from ...clouds.gcp.config import parse_key
 from ...clouds.gcp.keys import DEFAULT_KEY_ALGORITHM, DEFAULT_KEY_TYPE, delete_key
+from ...common.errors import InvalidRequest
 from ...framework import Field, Lease, Request, Response, read, renew, revoke, update
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from ...framework.wire import SECONDS
 from ..failures import notify_on_failure

@@ -7,9 +7,9 @@ from dataclasses import replace
 from typing import Annotated, Any
 
 from ...clouds.gcp.api import GoogleClient, ServiceAccount
+from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, Request, Response, delete, list_, read, update
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.params import PageParams
 from ...framework.storage import View

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import fields
 from typing import Any
 
+from ...common.clock import system_time
+from ...common.errors import InvalidRequest
 from ...framework import Engine
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.clients.kubernetes_api import path_of
-from ...framework.clock import system_time
-from ...framework.errors import InvalidRequest
 from ...framework.stored_record import tuples
 from ...framework.toolkit.stored_config import KEY
 from .config import Config

@@ -8,15 +8,15 @@ from functools import partial
 from typing import Annotated, Any
 
 from ...clouds.server_credentials import check_recipients
+from ...common.errors import InvalidRequest, NotSet
+from ...common.host.pod import api_address
+from ...common.records import record_class
+from ...common.trust import certificates_in
 from ...framework import Context, Field, NoParams, Params, Request, Response, System, delete, read, update
 from ...framework.clients.kubernetes_api import ApiServer, Cluster
 from ...framework.clients.probe import probe
-from ...framework.errors import InvalidRequest, NotSet
-from ...framework.host.pod import api_address
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Trial
-from ...framework.records import record_class
-from ...framework.tls.trust import certificates_in
 from ...framework.toolkit.stored_config import KEY, ReadableConfig, changed_address_warnings, check_url
 
 _RBAC = "rbac.authorization.k8s.io"

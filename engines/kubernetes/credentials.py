@@ -7,12 +7,12 @@ from functools import partial
 from typing import Annotated, Any
 
 from ...common.durations import format_duration
+from ...common.errors import InvalidRequest
 from ...framework import Context, Field, Lease, Request, Response, revoke, update
 from ...framework.clients.json_api import ApiError
 from ...framework.clients.kubernetes_api import ApiServer, parse_selector, path_of, selector_matches
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import InvalidRequest
 from ...framework.wire import SECONDS
 from ..failures import notify_on_failure
 from ..issuing_server import report_if_elsewhere, with_server

@@ -8,14 +8,14 @@ from dataclasses import replace
 from typing import Annotated, Any, Self
 
 from ...common.durations import format_duration
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Field, Params, Request, Response, delete, list_, read, update
 from ...framework.clients.kubernetes_api import parse_selector
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.messages import NOTHING
 from ...framework.params import PageParams
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_STRINGS, LOWER_NAME, PAIRS, SECONDS
 from .. import stored_roles

@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ...common.errors import InvalidRequest
 from ...framework.engine import Context, Engine
-from ...framework.errors import InvalidRequest
 from .v1 import KvV1
 from .v2 import KvV2
 

@@ -10,9 +10,9 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Iterator
 
+from ...common.clock import exact_rfc3339
 from ...framework.adoption import NewMount, OldMount
 from ...framework.batches import in_batches, row_size
-from ...framework.clock import exact_rfc3339
 from ...framework.formats.jsontext import loads
 from ...framework.formats.protobuf import Timestamp
 from ...framework.storage import View

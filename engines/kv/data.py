@@ -8,8 +8,8 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.clock import rfc3339
-from ...framework.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, DamagedEntry, InvalidRequest, NotFound, PermissionDenied
 from ...framework.formats.jsontext import MAX_DEPTH, loads
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
 from ...framework.messages import NOT_ASKED, Request, Response

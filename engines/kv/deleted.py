@@ -12,11 +12,11 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.errors import Conflict, InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.batches import Batcher
-from ...framework.clock import rfc3339
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.engine import Context
-from ...framework.errors import Conflict, InvalidRequest, NotFound, PermissionDenied, existing
 from ...framework.messages import Request
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import ReadView, View

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
 from ...framework.repair import RepairRules
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import get_intact

@@ -8,9 +8,9 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, MultipleErrors, NotFound, existing
 from ...framework.formats.jsontext import dumps
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response

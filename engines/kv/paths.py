@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 
 def is_secret(path: str) -> bool:

@@ -11,10 +11,10 @@ from typing import Annotated, Any, NamedTuple
 
 import orjson
 
+from ...common.clock import parse_rfc3339
 from ...common.durations import format_duration
-from ...framework.clock import parse_rfc3339
+from ...common.records import record_class
 from ...framework.params import Field
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import LATER, check_known
 from ...framework.toolkit.limits import min_limit

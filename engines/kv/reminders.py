@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
 from ...framework.storage import View
 from ...framework.toolkit.kv_backend import EXPIRES, KvBackend, expiry
 from .records import Secret

@@ -21,9 +21,9 @@ from collections.abc import Mapping
 from math import inf
 from typing import Annotated
 
-from ...framework.clock import parse_rfc3339, rfc3339
+from ...common.clock import parse_rfc3339, rfc3339
+from ...common.errors import DamagedEntry
 from ...framework.engine import Context
-from ...framework.errors import DamagedEntry
 from ...framework.memo import Memo
 from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params

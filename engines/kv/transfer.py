@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from orjson import Fragment
 
-from ...framework.clock import parse_rfc3339, rfc3339
-from ...framework.errors import InvalidRequest, NotFound
+from ...common.clock import parse_rfc3339, rfc3339
+from ...common.errors import InvalidRequest, NotFound
 from ...framework.formats import jsonpieces
 from ...framework.messages import Caller, Request
 from ...framework.storage import ReadView

@@ -14,9 +14,9 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, NotFound, Unavailable, existing
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest, NotFound, Unavailable, existing
 from ...framework.formats.jsontext import loads
 from ...framework.messages import Caller, Request, Response
 from ...framework.params import Field, Params

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from ...framework.errors import MultipleErrors, UnsupportedOperation
+from ...common.errors import MultipleErrors, UnsupportedOperation
 from ...framework.messages import Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, patch, read, scan, update

@@ -6,8 +6,8 @@ import dataclasses
 from collections.abc import Callable
 from typing import Annotated
 
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update

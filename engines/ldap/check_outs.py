@@ -6,8 +6,8 @@ import secrets
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
 from ...framework import Field, Intent, Lease, Request, Response, recover, renew, revoke, update
-from ...framework.errors import InvalidRequest
 from ...framework.wire import SECONDS
 from .library import LibraryRoutes
 from .library_accounts import account_key, token_fingerprint

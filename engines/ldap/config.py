@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
 from ...framework.clients.ldap import settings as shared
 from ...framework.clients.ldap.settings import DirectorySettings
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation
 
 KEY = "config"

@@ -9,11 +9,11 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, TypeVar
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Context, Intent, NoParams, Params, Request, Response, delete, read, recover, update
 from ...framework.clients.ldap.threads import DirectoryThreads
 from ...framework.clients.ldap.trial import CONNECTION_FIELDS, Search, directory_trial
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from ...framework.toolkit.stored_config import changed_address_warnings

@@ -8,9 +8,9 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, existing
 from ...framework import Intent, Lease, Request, Response, delete, read, recover, renew, revoke
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, existing
 from ..accounts import AccountError, ChangeRejected
 from ..accounts.leftovers import Leftovers
 from ..failures import notify_on_failure

@@ -9,8 +9,8 @@ from collections.abc import Iterable, Sequence
 import ldap3
 from ldap3.utils.conv import escape_filter_chars
 
+from ...common.errors import InvalidRequest
 from ...framework.clients.ldap.connection import MATCH_ALL_FILTER, DirectoryConnection, DirectoryError
-from ...framework.errors import InvalidRequest
 from .config import Config
 from .ldif import CreatedAccount, RenderedChange, names_changed_entry
 

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
 from textwrap import dedent
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats import base64text
-from ...framework.records import record_class
 from .. import name_templates
 
 _LINE = re.compile(r"([A-Za-z][\w.;-]*|\d[\d.]*)(:<|::?) *(.*)", re.DOTALL)

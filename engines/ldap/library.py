@@ -8,9 +8,9 @@ from dataclasses import replace
 from types import MappingProxyType
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Context, Field, Request, Response, delete, list_, read, update
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView, View
 from ...framework.wire import SECONDS

@@ -6,8 +6,8 @@ import hashlib
 from dataclasses import field, replace
 from urllib.parse import quote
 
+from ...common.records import record_class
 from ...framework import Request
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ..accounts import PasswordRotator, RotationEvent

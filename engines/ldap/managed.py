@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from urllib.parse import quote
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.storage import ReadView, View
 
 

@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Field, Request, Response, delete, list_, read, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.formats.base64text import decode_text
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS, STRING
 from ..name_templates import render

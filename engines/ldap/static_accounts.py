@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.schedules import AutomatedRotation
 from ...framework.wire import LINE

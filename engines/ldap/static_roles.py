@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, existing
 from ...framework import Context, Intent, Request, Response, delete, list_, read, recover, update
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, existing
 from ...framework.storage import View
 from ...framework.toolkit.schedules import normalize_schedule_changes
 from ..accounts import AccountError

@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
+from ...common.clock import parse_rfc3339
 from ...common.durations import format_duration
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
-from ...framework.clock import parse_rfc3339
 from ...framework.formats.base64text import decode
 from ...framework.storage import View
 from ...framework.stored_record import to_stored

@@ -10,9 +10,9 @@ from typing import Annotated, Any
 from cryptography import x509
 from cryptography.x509.oid import AuthorityInformationAccessOID
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.params import Field
-from ...framework.records import record_class
 from ...framework.stored_record import from_stored, tuples
 from .x509_extensions import Extensions
 

@@ -22,9 +22,9 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_public_key,
 )
 
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from . import pem
 from .aia import Urls

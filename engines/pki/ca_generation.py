@@ -9,8 +9,8 @@ from typing import Annotated
 
 from cryptography import x509
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_external
-from ...framework.errors import InvalidRequest
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView
 from ...framework.wire import LIMITS, SECONDS

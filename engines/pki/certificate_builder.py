@@ -6,9 +6,9 @@ import secrets
 
 from cryptography import x509
 
-from ...framework.clock import system_time
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.clock import system_time
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from . import der
 from .aia import Urls
 from .authorities import Issuer

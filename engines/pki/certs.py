@@ -7,9 +7,9 @@ from typing import Annotated, Any
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params

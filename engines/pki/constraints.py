@@ -10,8 +10,8 @@ from urllib.parse import urlsplit
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from ...framework.errors import InvalidRequest
-from ...framework.formats.cidr import network
+from ...common.errors import InvalidRequest
+from ...common.formats.cidr import network
 from ...framework.tls.name_constraints import forbidden_names
 from .authorities import Issuer, is_issued_by_parent
 from .lenient_der import load_certificate

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Sequence
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from . import der, signature_algorithms
 from .aia import distribution_points
 from .authorities import Issuer

@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params

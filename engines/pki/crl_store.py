@@ -22,10 +22,10 @@ from typing import Any
 import orjson
 from cryptography import x509
 
+from ...common.errors import CaveauError, CorruptEntry, InvalidRequest
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.offload import run_in_thread
 from ...framework.engine import Context
-from ...framework.errors import CaveauError, CorruptEntry, InvalidRequest
 from ...framework.messages import Request
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact

@@ -10,8 +10,8 @@ from cryptography import x509
 from cryptography.hazmat import asn1
 from cryptography.x509.oid import ExtensionOID, NameOID
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from .keypairs import PublicKey, certifiable_key
 from .lenient_der import PARSE_ERRORS, MalformedExtension, read_request
 from .names import Address, Names, OtherName, alternative_names, unique, unmap_ipv4, validate_uris

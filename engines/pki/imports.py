@@ -8,8 +8,8 @@ from typing import Annotated, Any
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import update

@@ -7,7 +7,7 @@ from typing import Annotated
 
 from cryptography import x509
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field
 from ...framework.routes import update

@@ -15,11 +15,11 @@ from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ..external_keys import private_key
 from . import certificate_builder, constraints, name_policy, pem, subject, x509_extensions

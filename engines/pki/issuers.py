@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import field, replace
 from typing import Annotated, Any
 
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, existing
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, existing
 from ...framework.formats.jsontext import dumps
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from cryptography import x509
 
-from ...framework.errors import InvalidRequest, existing
+from ...common.errors import InvalidRequest, existing
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params
 from ...framework.routes import delete, list_, read, update

@@ -6,10 +6,10 @@ import sys
 from collections.abc import Sequence
 from typing import Protocol
 
+from ...common.clock import rfc3339
 from ...common.durations import format_duration
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.wire import parse_moment
 
 _BACKDATING_ALLOWANCE_SECONDS = 3600  # for clients that subtract a few minutes to allow for slow clocks

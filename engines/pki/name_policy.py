@@ -10,8 +10,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
-from ...framework.errors import InvalidRequest
-from ...framework.formats.cidr import address_in
+from ...common.errors import InvalidRequest
+from ...common.formats.cidr import address_in
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
 from .names import HOST_LABEL, Address, Names, alternative_names, email_address, host_name, ip_address, parse_other_sans
 from .role_fields import RoleFields

@@ -12,9 +12,9 @@ import idna
 from cryptography import x509
 from cryptography.hazmat import asn1
 
-from ...framework.errors import InvalidRequest, PermissionDenied
+from ...common.errors import InvalidRequest, PermissionDenied
+from ...common.records import record_class
 from ...framework.messages import Request
-from ...framework.records import record_class
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 

@@ -13,11 +13,11 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import DuplicateExtension, ExtensionNotFound, OCSPNonce, ocsp
 
+from ...common.records import record_class
 from ...framework.engine import Context
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.recent_cache import RecentCache
-from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView
 from ...framework.wire import parse_duration

@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding
 from pybase64 import b64decode
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.concurrency.offload import run_in_thread, run_keygen
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
 from .der import first_value, signed_content

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
     pkcs12,
 )
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .fields import CertificateFormatFields
 from .keypairs import PrivateKey
 from .lenient_der import PARSE_ERRORS

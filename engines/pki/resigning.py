@@ -9,7 +9,7 @@ from typing import Annotated, Any
 
 from cryptography import x509
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.formats import base64text
 from ...framework.messages import Request
 from ...framework.params import Field

@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...framework.stored_record import from_stored, later_field, stored_fields, to_stored
 from .store import REVOKED_BY
 

@@ -23,8 +23,8 @@ from functools import partial
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...common.errors import CaveauError
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import CaveauError
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from .authorities import Authorities, Issuer, authority_id, claimed_authority, format_serial

@@ -6,9 +6,9 @@ from typing import Annotated, Any
 
 from cryptography import x509
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import update

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
-from ...framework.errors import InvalidRequest
-from ...framework.formats.cidr import network
+from ...common.errors import InvalidRequest
+from ...common.formats.cidr import network
 from ...framework.params import Field, Params
 from ...framework.vault_types import lacks
 from ...framework.wire import LIMITS, LIST, SECONDS, Wire

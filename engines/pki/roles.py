@@ -5,7 +5,7 @@ from __future__ import annotations
 from functools import partial
 from typing import Annotated, Any
 
-from ...framework.errors import InvalidRequest, existing
+from ...common.errors import InvalidRequest, existing
 from ...framework.listing import list_response
 from ...framework.messages import Request, Response, Trial
 from ...framework.params import Field, PageParams, Params

@@ -7,8 +7,8 @@ from typing import Annotated
 
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import delete, update

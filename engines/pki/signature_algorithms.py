@@ -11,9 +11,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.concurrency.offload import run_external, run_in_thread
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ..external_keys import ExternalPrivateKey
 from . import der
 from .keypairs import ML_DSA, PrivateKey, PublicKey, key_type_and_bits

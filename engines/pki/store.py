@@ -22,9 +22,9 @@ from typing import Any, TypeVar
 import orjson
 from cryptography import x509
 
+from ...common.records import record_class
 from ...framework.engine import Context, Engine
 from ...framework.memo import Memo
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .aia import Urls

@@ -10,8 +10,8 @@ from typing import Any
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from . import der
 from .names import Names
 

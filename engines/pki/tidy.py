@@ -16,14 +16,14 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.concurrency import tasks
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response, tidying
 from ...framework.metrics import Value, value
 from ...framework.params import Field, NoParams, Params
-from ...framework.records import record_class
 from ...framework.routes import read, update
 from ...framework.storage import ReadView, View
 from ...framework.wire import DURATION_TEXT, SECONDS, parse_duration

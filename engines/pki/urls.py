@@ -8,7 +8,7 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update

@@ -11,7 +11,7 @@ import orjson
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID as Eku
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .names import is_oid
 
 Extensions = Sequence[tuple[x509.ExtensionType, bool]]

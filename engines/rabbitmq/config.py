@@ -6,10 +6,10 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from typing import Annotated, Any, TypeVar
 
+from ...common.errors import InvalidRequest, existing
+from ...common.records import record_class
 from ...framework import Context, Field, Intent, NoParams, Params, Request, read, recover, update
 from ...framework.clients.json_api import ApiError
-from ...framework.errors import InvalidRequest, existing
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.stored_config import KEY, StoredConfig, check_url

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Annotated
 
+from ...common.records import record_class
 from ...framework.params import Field
-from ...framework.records import record_class
 from ...framework.toolkit.schedules import AutomatedRotation
 
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ...common.errors import InvalidRequest
 from ...framework import Lease, Request, Response, read, renew, revoke
-from ...framework.errors import InvalidRequest
 from .. import passwords
 from ..failures import notify_on_failure
 from ..issuing_server import report_if_elsewhere, with_server

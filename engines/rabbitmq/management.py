@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from typing import Any
 from urllib.parse import quote
 
+from ...common.errors import InvalidRequest
 from ...framework.clients.http_client import HttpClient
 from ...framework.clients.json_api import ApiError, request_json
-from ...framework.errors import InvalidRequest
 from .connection import RootCredentials
 from .roles import Role
 

@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field, Request, update
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import COMMA_TEXT, OBJECT
 from ..stored_roles import RoleName, RoleRoutes

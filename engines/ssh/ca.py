@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, ClassVar, Final
 
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework.concurrency.offload import run_keygen
-from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, PageParams, Params

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa
 from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from .keys import PrivateKey, PublicKey, encode_public_key
 
 TYPES = {"user": 1, "host": 2}

@@ -10,8 +10,8 @@ from typing import Any
 import orjson
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ..private_keys import load_private_key
 from .keys import PrivateKey
 

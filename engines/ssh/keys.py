@@ -16,9 +16,9 @@ from cryptography.hazmat.primitives.serialization import (
     load_ssh_public_key,
 )  # fmt: skip
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.concurrency.offload import run_keygen
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ..rsa_keys import is_consistent
 
 PrivateKey = ed25519.Ed25519PrivateKey | ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey

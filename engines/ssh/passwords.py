@@ -11,9 +11,9 @@ from typing import Annotated, Any
 
 import orjson
 
+from ...common.errors import InvalidRequest, NotFound
+from ...common.formats.cidr import address_in
 from ...framework import Context, Lease, Request, Response, View, delete, read, revoke, update
-from ...framework.errors import InvalidRequest, NotFound
-from ...framework.formats.cidr import address_in
 from ...framework.params import Field, NoParams, Params
 from ...framework.toolkit.limits import min_limit
 from .role_fields import OTP, RoleFields, split_names

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from dataclasses import field
 from typing import Annotated, Any
 
-from ...framework.errors import InvalidRequest
-from ...framework.formats.cidr import check_cidrs
+from ...common.errors import InvalidRequest
+from ...common.formats.cidr import check_cidrs
 from ...framework.messages import Advice
 from ...framework.params import Field, Params
 from ...framework.vault_types import object_problem

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest, NotFound
+from ...common.errors import InvalidRequest, NotFound
 from ...framework.listing import list_response
 from ...framework.messages import Request, Response, Trial
 from ...framework.params import Field, PageParams, Params

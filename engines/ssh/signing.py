@@ -9,8 +9,8 @@ from dataclasses import field
 from hashlib import sha256
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.messages import Client, Request, Response
 from ...framework.params import Field
 from ...framework.routes import update

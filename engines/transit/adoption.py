@@ -12,9 +12,9 @@ from typing import Any
 import orjson
 from pybase64 import b64encode_as_string
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.adoption import NewMount, OldMount, skip_on_error
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
 from ...framework.storage import View
 from . import backup_format
 from .imports import WRAPPING_KEY

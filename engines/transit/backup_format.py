@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from cryptography.x509 import load_der_x509_certificate
 from pybase64 import b64encode_as_string
 
-from ...framework.clock import parse_rfc3339, rfc3339, utc_rfc3339
+from ...common.clock import parse_rfc3339, rfc3339, utc_rfc3339
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread, run_keygen
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode
 from ..rsa_keys import is_consistent
 from .key_material import check_public_key_type, check_size

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, NotFound
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.messages import Request, Response
 from ...framework.params import Field, Params
 from ...framework.routes import read, update

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping
 from time import perf_counter
 from typing import Annotated, Any
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.formats.base64text import decode_input
 from ...framework.messages import Response
 from ...framework.params import Field, Params

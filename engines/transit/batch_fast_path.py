@@ -20,7 +20,7 @@ from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from pybase64 import b64decode, b64encode
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .encryption import SymmetricCipher, get_cipher
 from .keytypes import EXTERNAL
 from .named_key import Key, Version

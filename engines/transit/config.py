@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import orjson
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import read, update

@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.asymmetric.padding import MGF1, OAEP, Asymme
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM, ChaCha20Poly1305
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .keytypes import EXTERNAL
 from .named_key import Key, Version
 

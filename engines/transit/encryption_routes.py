@@ -12,7 +12,7 @@ from typing import Annotated, Any
 
 from pybase64 import b64encode_as_string
 
-from ...framework.errors import InvalidRequest, PermissionDenied
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework.formats.base64text import decode
 from ...framework.leniency import is_compared_with_vault, vault_would_reject
 from ...framework.messages import NOT_ASKED, Request, Response

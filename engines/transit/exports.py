@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from pybase64 import b64encode_as_string
 
-from ...framework.errors import InvalidRequest, NotFound, existing
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import Request
 from ...framework.params import Field, Params
 from ...framework.routes import read

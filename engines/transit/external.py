@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_external, run_in_thread
 from ...framework.engine import System
-from ...framework.errors import InvalidRequest
 from ..external_keys import public_key
 from .batch import ThreadRunner
 from .keytypes import EXTERNAL, KeyType, type_of_public_key

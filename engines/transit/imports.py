@@ -12,9 +12,9 @@ from typing import Annotated, Any, cast
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPrivateKey
 from cryptography.hazmat.primitives.serialization import load_der_private_key
 
+from ...common.errors import InvalidRequest, NotFound
 from ...framework.concurrency.offload import run_in_thread, run_keygen
 from ...framework.engine import Context
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.formats.base64text import decode
 from ...framework.memo import Memo
 from ...framework.messages import Request

@@ -10,7 +10,7 @@ from cryptography.hazmat.primitives.asymmetric.ec import ECDH, EllipticCurvePriv
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.hazmat.primitives.serialization import load_pem_public_key
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.messages import Request
 from ...framework.params import Field
 from ...framework.routes import update

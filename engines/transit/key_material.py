@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from pybase64 import b64encode_as_string
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ..private_keys import load_private_key
 from ..rsa_keys import is_consistent
 from .keytypes import HMAC_SIZES, KeyType, label_of_public_key, pkcs8

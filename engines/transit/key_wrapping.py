@@ -18,7 +18,7 @@ from cryptography.hazmat.primitives.keywrap import (
     aes_key_wrap_with_padding,
 )
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 _HASHES: dict[str, hashes.HashAlgorithm] = {
     "SHA1": hashes.SHA1(),  # noqa: S303  # in OAEP nothing rests on collisions

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Annotated, Any
 
-from ...framework.errors import InvalidRequest, existing
+from ...common.errors import InvalidRequest, existing
 from ...framework.formats.base64text import decode
 from ...framework.listing import list_response
 from ...framework.messages import Request, Response

@@ -10,8 +10,8 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 
 
 @record_class(frozen=True, slots=True)

@@ -9,8 +9,8 @@ from typing import Annotated, Any
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode_input
 from ...framework.messages import Request, Response
 from ...framework.params import Field

@@ -30,11 +30,11 @@ from cryptography.hazmat.primitives.serialization import (
 )
 from pybase64 import b64encode_as_string
 
-from ...framework.clock import parse_rfc3339
-from ...framework.errors import InvalidRequest
+from ...common.clock import parse_rfc3339
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.external_keys import ExternalKey
 from ...framework.params import Field
-from ...framework.records import record_class
 from ...framework.stored_record import check_known, from_stored, stored_fields, to_stored
 from ...framework.wire import SECONDS
 from ..external_keys import private_key

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any, ClassVar
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.formats.base64text import decode, decode_input
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response, with_warning

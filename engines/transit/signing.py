@@ -20,9 +20,9 @@ from cryptography.hazmat.primitives.asymmetric.utils import (
 )
 from pybase64 import b64encode_as_string
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.base64text import decode, decode_unpadded, encode_urlsafe
-from ...framework.records import record_class
 from ..external_keys import ExternalPrivateKey, digest
 from .named_key import PrivateKey, PublicKey
 

@@ -17,10 +17,10 @@ from typing import Annotated, Any, TypeVar
 
 import orjson
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, InvalidRequest
 from ...framework.concurrency.offload import run_keygen
 from ...framework.engine import Context, Engine
-from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.memo import Memo
 from ...framework.params import Field, Params
 from ...framework.storage import ReadView, View

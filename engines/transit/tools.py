@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ...common.errors import InvalidRequest
 from ...framework.engine import Engine
-from ...framework.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.routes import update
 from ...framework.toolkit.tools import HashParams, RandomParams, hash_input, random_bytes

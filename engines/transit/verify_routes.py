@@ -7,8 +7,8 @@ from typing import Annotated, Any
 
 from cryptography.exceptions import InvalidSignature
 
+from ...common.errors import InvalidRequest
 from ...framework.concurrency.offload import run_in_thread
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import decode, decode_input
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Request, Response

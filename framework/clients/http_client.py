@@ -13,10 +13,10 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from ...common.proxies import supported_proxy
+from ...common.records import record_class
+from ...common.trust import client_context
 from ..messages import NOTHING
-from ..records import record_class
-from ..tls.trust import client_context
-from .proxies import supported_proxy
 from .retries import Retries
 
 if TYPE_CHECKING:

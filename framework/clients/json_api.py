@@ -9,8 +9,8 @@ from urllib.parse import urlsplit
 
 import orjson
 
+from ...common.errors import InvalidRequest, ServiceFailed
 from ..engine import System
-from ..errors import InvalidRequest, ServiceFailed
 from ..formats.jsontext import parse_object
 from ..messages import NOTHING, Intent
 from ..storage import View

@@ -9,11 +9,11 @@ from functools import lru_cache
 from typing import Annotated, Any
 from urllib.parse import quote
 
-from ..clock import Clock
+from ...common.clock import Clock
+from ...common.host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
+from ...common.records import record_class
 from ..formats.yamltext import loads
-from ..host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from ..params import Field
-from ..records import record_class
 from ..settings import Settings
 from . import json_api
 from .http_client import HttpClient

@@ -13,7 +13,7 @@ import re
 from collections.abc import Callable, Mapping
 from urllib.parse import parse_qsl, quote, unquote
 
-from ..errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 _log = logging.getLogger("caveau.framework.postgresql_url")
 

@@ -19,9 +19,9 @@ from urllib.parse import urlencode
 
 import asyncpg
 
+from ...common.trust import without_certificate
 from ..messages import NOTHING
 from ..server_files import ServerFiles
-from ..tls.trust import without_certificate
 from .postgresql_parameters import hosts_and_ports, invalid_url, parse_connection_string, with_defaults
 
 _log = logging.getLogger("caveau.framework.postgresql_url")

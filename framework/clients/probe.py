@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 from urllib.parse import urlsplit
 
-from ..errors import Unavailable
-from ..tls.trust import client_context
+from ...common.errors import Unavailable
+from ...common.proxies import supported_proxy
+from ...common.trust import client_context
 from .http_client import describe_error
-from .proxies import supported_proxy
 
 
 async def probe(url: str, trusted: str = "", *, insecure: bool = False) -> None:

@@ -6,7 +6,7 @@ import time
 from collections.abc import Collection
 from typing import Any
 
-from ..backoff import Backoff, retry_after_seconds
+from ...common.backoff import Backoff, retry_after_seconds
 
 TIMEOUT, _TOO_MANY_REQUESTS, _UNAVAILABLE = 408, 429, 503
 TRANSIENT_STATUSES = frozenset({500, 502, 503, 504})

@@ -26,10 +26,10 @@ from urllib.parse import SplitResult, urlsplit
 from multidict import CIMultiDict
 
 from ...common.http_connection import DEFAULT_PORTS, Connection
-from ..tls.trust import accept_short_wildcards, client_context
+from ...common.proxies import parse_proxy, supported_proxy
+from ...common.trust import accept_short_wildcards, client_context
 from .dialing import connect_blocking
 from .http_client import USER_AGENT, BaseHttpClient, Response, TransportError, describe_error
-from .proxies import parse_proxy, supported_proxy
 
 
 class StdlibHttpClient(BaseHttpClient):

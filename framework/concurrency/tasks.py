@@ -9,8 +9,8 @@ from itertools import count
 from typing import Any, TypeVar
 from weakref import WeakValueDictionary
 
-from ..backoff import Backoff
-from ..errors import CaveauError, forget_traceback
+from ...common.backoff import Backoff
+from ...common.errors import CaveauError, forget_traceback
 from ..problems import Job, Problems
 
 T = TypeVar("T")

@@ -6,7 +6,7 @@ import re
 
 from pybase64 import b64decode, urlsafe_b64encode
 
-from ..errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 _ALPHABET = re.compile(r"[A-Za-z0-9+/]*")
 

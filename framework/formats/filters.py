@@ -17,9 +17,9 @@ from typing import Any, Final
 
 import orjson
 
-from ..errors import InvalidRequest
-from ..records import record_class
-from .regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
+from ...common.errors import InvalidRequest
+from ...common.formats.regex import DEFAULT_MAX_MEMORY_BYTES, Regex, RegexError, compile_legacy
+from ...common.records import record_class
 
 Entry = Mapping[str, Any]
 Predicate = Callable[[Entry], bool]

@@ -8,7 +8,7 @@ import re
 from dataclasses import fields
 from typing import Any
 
-from ..records import record_class
+from ...common.records import record_class
 from . import jsontext
 
 MAX_DEPTH = jsontext.MAX_DEPTH - 10

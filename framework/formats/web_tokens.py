@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 import orjson
 from pybase64 import b64decode
 
-from ..records import record_class
+from ...common.records import record_class
 
 if TYPE_CHECKING:
     from jwt import PyJWS

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import Final
 
-from ..records import record_class
+from ...common.records import record_class
 
 _VERBS: Final = {"update": "write", "header": "head"}
 _PARAMETER: Final = re.compile(r"\{\w+\}")

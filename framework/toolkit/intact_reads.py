@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from ..errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
+from ...common.errors import CorruptEntry, DamagedEntry, ReadOnlyStorage
 from ..storage import ReadView
 
 Decrypt = Callable[[str, bytes], bytes]

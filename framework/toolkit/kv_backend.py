@@ -10,10 +10,10 @@ from abc import abstractmethod
 from collections.abc import AsyncIterator, Callable, Mapping
 from typing import Any, ClassVar
 
-from ..clock import parse_rfc3339
+from ...common.clock import parse_rfc3339
+from ...common.records import record_class
 from ..engine import Engine
 from ..messages import Caller, Request
-from ..records import record_class
 from ..storage import ReadView
 
 

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any, Self
 
-from ..clock import system_time
-from ..errors import InvalidRequest
+from ...common.clock import system_time
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ..formats import cron
 from ..params import Field, Params
-from ..records import record_class
 from ..settings import Settings
 from ..wire import SECONDS
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any, ClassVar, Generic, TypeVar
 from urllib.parse import urlsplit
 
+from ...common.errors import InvalidRequest, existing
 from ..engine import Engine
-from ..errors import InvalidRequest, existing
 from ..memo import Memo
 from ..messages import Request
 from ..params import NoParams, Params

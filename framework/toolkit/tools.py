@@ -9,7 +9,7 @@ import secrets
 from collections.abc import Callable
 from typing import Annotated
 
-from ..errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ..formats.base64text import decode_input
 from ..messages import Response
 from ..params import Field, Params

@@ -10,7 +10,7 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, cast
 
-from ...framework.errors import StorageDamaged, StoreError
+from ...common.errors import StorageDamaged, StoreError
 from ...storage.raft.consensus.timeouts import Timeouts
 from ...storage.raft.interface import Configuration, MembershipRefused
 from ...storage.raft.log.raft_log import RaftLog

@@ -12,7 +12,7 @@ from dataclasses import replace
 from math import inf
 from typing import Any
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from ...storage.raft.consensus.progress import FollowerState
 from ...storage.raft.consensus.proposals import Proposal
 from ...storage.raft.consensus.raft import SAFE_DURING_CYCLE, AppendEntriesDelayed, RemovedFromCluster

@@ -9,7 +9,7 @@ from typing import Any
 
 import msgpack
 
-from ...framework.errors import StorageDamaged
+from ...common.errors import StorageDamaged
 from ...storage.raft.interface import Configuration
 from ...storage.raft.state_machine.base import Update
 

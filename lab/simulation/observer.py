@@ -7,7 +7,7 @@ from dataclasses import fields
 from functools import partial
 from typing import Any, TypeVar
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from ...storage.raft.consensus.outputs import BackgroundRunner
 from ...storage.raft.consensus.raft import AppendEntriesDelayed, RemovedFromCluster
 from ...storage.raft.consensus.read_index import ReadCallback

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import orjson
 
-from ...framework.clock import rfc3339, system_time
+from ...common.clock import rfc3339, system_time
 
 _log = logging.getLogger(__name__)
 

@@ -12,9 +12,9 @@ from contextlib import suppress
 from time import perf_counter
 from typing import TYPE_CHECKING
 
+from ...common.clock import Clock, rfc3339
+from ...common.errors import CaveauError, Conflict, Sealed
 from ...framework import Response
-from ...framework.clock import Clock, rfc3339
-from ...framework.errors import CaveauError, Conflict, Sealed
 from ...framework.metrics import Metrics, Timing
 from .channel import WriteGroup
 from .device import UnusableDevice

@@ -13,7 +13,7 @@ from collections.abc import Callable, Sequence
 from time import perf_counter
 from typing import Final
 
-from ...framework.host.files import describe_os_error
+from ...common.host.files import describe_os_error
 from ...framework.metrics import Metrics
 from .device import Device
 

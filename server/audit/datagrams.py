@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import pairwise
 from typing import Any, Final
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .device import Device
 from .options import Options
 

@@ -13,10 +13,10 @@ from urllib.parse import quote
 
 import orjson
 
-from ...framework.clock import Clock
-from ...framework.errors import InvalidRequest
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.metrics import Metrics
-from ...framework.records import record_class
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import StoredRecord
 from ...storage.transaction import on_commit

@@ -6,9 +6,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
-from ...framework import Response
-from ...framework.clock import rfc3339
-from ...framework.errors import (
+from ...common.clock import rfc3339
+from ...common.errors import (
     CaveauError,
     InvalidCredentials,
     InvalidRequest,
@@ -22,10 +21,11 @@ from ...framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from ...common.formats.regex import RegexError
+from ...framework import Response
 from ...framework.formats import jsontext
 from ...framework.formats.filters import apply_exclusions, compile_filter, parse_exclusions
 from ...framework.formats.jsontext import dumps_lossy
-from ...framework.formats.regex import RegexError
 from ...framework.messages import WrapInfo
 from ...framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from . import jsonx

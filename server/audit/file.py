@@ -11,9 +11,9 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.paths import is_file
-from ..telemetry.logs.logs import delete_rotated_files, new_rotated_path, rotated_files
+from ...common.errors import InvalidRequest
+from ...common.host.paths import is_file
+from ...common.logs.logs import delete_rotated_files, new_rotated_path, rotated_files
 from . import page_cache
 from .device import Device
 from .options import Options

@@ -14,13 +14,13 @@ from typing import Any, Final, Self
 
 import orjson
 
+from ...common.backoff import Backoff
+from ...common.errors import InvalidRequest
 from ...common.http_connection import Connection
-from ...framework.backoff import Backoff
+from ...common.proxies import parse_proxy, supported_proxy
+from ...common.records import record_class
+from ...common.trust import client_context, read_certificates
 from ...framework.clients.http_client import USER_AGENT
-from ...framework.clients.proxies import parse_proxy, supported_proxy
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
-from ...framework.tls.trust import client_context, read_certificates
 from .batch import RETRYABLE_STATUSES, ElasticsearchBatch, EntryRejected, JsonLinesBatch, SplunkBatch
 from .options import Options
 

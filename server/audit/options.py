@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Mapping
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.wire import parse_bool, parse_duration
 
 _log = logging.getLogger(__name__)

@@ -7,17 +7,17 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import orjson
 
-from ...framework import Response
-from ...framework.errors import (
+from ...common.errors import (
     CaveauError,
     OutcomeUnknown,
     UnsupportedOperation,
     UnsupportedPath,
 )
-from ...framework.records import record_class
+from ...common.records import record_class
+from ...framework import Response
 
 if TYPE_CHECKING:
-    from ...framework.clock import Clock
+    from ...common.clock import Clock
     from ..access.policy import Decision
     from ..access.requests.request import CoreRequest, LogicalRequest
     from ..access.requests.routing import Routing

@@ -3,7 +3,7 @@
 The entry point names a ``DeviceFactory``: a function that receives the ``Options`` and returns a ``Device``.
 """
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .device import Device, DeviceFactory
 from .options import Options
 

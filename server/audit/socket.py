@@ -6,8 +6,8 @@ import socket
 from collections.abc import Sequence
 from typing import Self
 
+from ...common.errors import InvalidRequest
 from ...framework.clients.dialing import connect_blocking
-from ...framework.errors import InvalidRequest
 from ...framework.wire import is_port
 from . import datagrams
 from .options import Options

@@ -8,8 +8,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.paths import exists
+from ...common.errors import InvalidRequest
+from ...common.host.paths import exists
 from . import datagrams
 from .options import Options
 

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 from typing import Final
 
-from ...framework.clock import JUMP_SECONDS, Clock, SystemClock, rfc3339
-from ...framework.records import record_class
+from ...common.clock import JUMP_SECONDS, Clock, SystemClock, rfc3339
+from ...common.records import record_class
 from ...framework.stored_record import StoredRecord, later_field
 
 _log = logging.getLogger("caveau.server.clock")

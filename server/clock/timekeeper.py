@@ -11,9 +11,9 @@ from contextlib import suppress
 from functools import partial
 from typing import Final, Self
 
-from ...framework.clock import JUMP_SECONDS, Clock
+from ...common.clock import JUMP_SECONDS, Clock
+from ...common.errors import CaveauError
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact
 from ...storage.store import Store, Transaction

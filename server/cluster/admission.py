@@ -19,7 +19,7 @@ import orjson
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.formats.base64text import decode
 from ...framework.storage import View
 from ...storage.raft.disk_id import derive_disk_id

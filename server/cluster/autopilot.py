@@ -11,10 +11,10 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
+from ...common.errors import CaveauError, InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
-from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.metrics import Value, value
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.wire import SECONDS
 

@@ -28,10 +28,10 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from ...framework.errors import StoreError
-from ...framework.records import record_class
+from ...common.errors import StoreError
+from ...common.records import record_class
+from ...common.trust import load_certificate_chain
 from ...framework.tls.certificates import certificate, common_name, key_pem, new_key
-from ...framework.tls.trust import load_certificate_chain
 
 CA_KEY = "core/raft/authority"
 """The storage key of the cluster's CA."""

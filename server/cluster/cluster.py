@@ -11,9 +11,9 @@ from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework.clock import Clock, rfc3339
+from ...common.clock import Clock, rfc3339
+from ...common.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, InvalidRequest, Sealed, Unavailable
 from ...framework.metrics import Metrics
 from ...framework.problems import Problems
 from ...storage.barrier import Barrier

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Mapping
 
-from ...framework.errors import NoActiveNode, PreconditionFailed, StoreUnreachable, Unavailable
+from ...common.errors import NoActiveNode, PreconditionFailed, StoreUnreachable, Unavailable
 from ..http.replication_state import INCONSISTENT, INDEX, Index
 from .engine import ClusterEngine
 

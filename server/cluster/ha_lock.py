@@ -7,13 +7,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from ...common.errors import Unavailable
 from ...framework import Response
-from ...framework.errors import Unavailable
 from ...framework.storage import ExclusiveStore
 from .role import LocalServer, Role
 
 if TYPE_CHECKING:
-    from ...framework.clock import Clock
+    from ...common.clock import Clock
     from ..access.requests.request import LogicalRequest
     from ..http.http_request import HttpRequest
 

@@ -14,8 +14,8 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
 
+from ...common.errors import CaveauError, Sealed, StorageDamaged, Unavailable
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, Sealed, StorageDamaged, Unavailable
 from ...storage.barrier import CorruptEntry
 from ...storage.digest import DigestMismatch
 from ...storage.health import Finding

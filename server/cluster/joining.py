@@ -14,16 +14,16 @@ from typing import Any
 import orjson
 from cryptography.hazmat.primitives import serialization
 
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, InvalidRequest, StoreError
+from ...common.trust import client_context, load_certificate_chain
 from ...framework.clients.http_client import TransportError
 from ...framework.clients.stdlib_http_client import StdlibHttpClient
-from ...framework.clock import rfc3339
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, InvalidRequest, StoreError
 from ...framework.formats.base64text import decode
 from ...framework.formats.jsontext import parse_object
 from ...framework.stored_record import stored_fields
 from ...framework.tls.certificates import new_key
-from ...framework.tls.trust import client_context, load_certificate_chain
 from ...storage.barrier import KEYRING
 from ...storage.raft.disk_id import derive_disk_id, save_disk_id
 from ...storage.seals import WrongSealKey

@@ -12,7 +12,7 @@ import logging
 from contextlib import suppress
 from functools import partial
 
-from ...framework.host.files import write_private
+from ...common.host.files import write_private
 from ...storage.barrier import HANDOVER, Barrier
 from ...storage.raft.log.raft_log import RaftLog
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine

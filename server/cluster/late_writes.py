@@ -13,8 +13,8 @@ from __future__ import annotations
 import asyncio
 from math import inf
 
-from ...framework.clock import SystemClock
-from ...framework.errors import OutcomeUnknown
+from ...common.clock import SystemClock
+from ...common.errors import OutcomeUnknown
 from ..http.accept_queue import Backlog
 
 _TICK_SECONDS = 0.2

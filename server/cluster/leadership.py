@@ -20,9 +20,7 @@ from math import inf
 from time import monotonic
 from typing import TYPE_CHECKING
 
-from ...framework import Response
-from ...framework.concurrency import tasks
-from ...framework.errors import (
+from ...common.errors import (
     CaveauError,
     InvalidRequest,
     NeedsLeader,
@@ -35,6 +33,8 @@ from ...framework.errors import (
     Unavailable,
     WrongTerm,
 )
+from ...framework import Response
+from ...framework.concurrency import tasks
 from ...storage.barrier import CorruptEntry
 from ...storage.raft.interface import Configuration, Server
 from ..http.replication_state import Index

@@ -11,8 +11,8 @@ from functools import partial
 from math import inf
 from pathlib import Path
 
+from ...common.errors import Sealed, StoreError
 from ...framework.concurrency import tasks
-from ...framework.errors import Sealed, StoreError
 from ...framework.toolkit.intact_reads import decrypt_intact
 from ...storage.barrier import Barrier
 from ...storage.health import Finding

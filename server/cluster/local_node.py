@@ -8,8 +8,8 @@ from typing import Any, Protocol
 
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from ...framework.clock import Clock
-from ...framework.records import record_class
+from ...common.clock import Clock
+from ...common.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Collection
 from contextlib import suppress
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...storage.raft.interface import Server
 from ...storage.raft.transport.messages import Greeting
 from .local_node import LocalNode

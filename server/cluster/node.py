@@ -18,10 +18,10 @@ from urllib.parse import urlsplit
 import orjson
 
 from ... import VAULT_VERSION
+from ...common.clock import Clock
+from ...common.errors import StoredByNewer
 from ...framework.clients.dialing import connect_tls
-from ...framework.clock import Clock
 from ...framework.concurrency import tasks
-from ...framework.errors import StoredByNewer
 from ...framework.metrics import Metrics
 from ...framework.stored_record import from_stored, stored_fields, to_stored
 from ...framework.trials import is_loopback

@@ -21,9 +21,9 @@ import orjson
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
+from ...common.errors import CaveauError, StoreError
+from ...common.host.files import write_private
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, StoreError
-from ...framework.host.files import write_private
 from ...framework.tls.certificates import key_pem, new_key
 from ...storage.raft.disk_id import PEER_CREDENTIALS_FILE_NAME
 from ...storage.raft.interface import Server

@@ -12,9 +12,9 @@ from pathlib import Path
 
 import orjson
 
+from ...common.errors import InvalidRequest, StoreError
+from ...common.host.paths import exists
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.host.paths import exists
 from ...storage.raft.interface import Server
 from ...storage.raft.repair import force
 from ..config import split_address

@@ -13,8 +13,8 @@ import ssl
 from collections.abc import Callable
 from typing import cast
 
+from ...common.records import record_class
 from ...framework.concurrency import tasks
-from ...framework.records import record_class
 from ..http.listening_sockets import BACKLOG, listening_socket
 
 _log = logging.getLogger(__name__)

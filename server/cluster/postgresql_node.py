@@ -20,9 +20,9 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from ...framework.clock import Clock
+from ...common.clock import Clock
+from ...common.errors import AlreadyInitialized, CaveauError, NoActiveNode, StoreError
 from ...framework.concurrency import tasks
-from ...framework.errors import AlreadyInitialized, CaveauError, NoActiveNode, StoreError
 from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier
 from ...storage.raft.interface import Server

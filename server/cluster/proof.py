@@ -12,10 +12,10 @@ from typing import Annotated
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import Field
-from ...framework.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
-from ...framework.records import record_class
 from ...framework.settings import Settings
 from ...framework.stored_record import later_field
 

@@ -21,9 +21,9 @@ from typing import TYPE_CHECKING, Final, Protocol, TypeVar, cast
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from ...common.errors import NoActiveNode, NotActive, OutcomeUnknown, StoreError, Unavailable
+from ...common.records import record_class
 from ...framework import Response
-from ...framework.errors import NoActiveNode, NotActive, OutcomeUnknown, StoreError, Unavailable
-from ...framework.records import record_class
 from ..access.requests.request import LogicalRequest
 from ..config import ListenerConfig
 from ..config.directives import settings_when_forwarded

@@ -11,8 +11,8 @@ from contextlib import suppress
 from time import perf_counter
 from typing import TYPE_CHECKING
 
+from ...common.errors import StoredByNewer, StoreUnreachable, Unavailable
 from ...framework.concurrency import tasks
-from ...framework.errors import StoredByNewer, StoreUnreachable, Unavailable
 from ...storage.barrier import WrongRootKey
 from ...storage.raft.interface import MembershipRefused
 

@@ -18,8 +18,8 @@ from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
 from typing import Any
 
-from ...framework.clock import is_from_future, rfc3339
-from ...framework.errors import CaveauError, InvalidRequest, Sealed
+from ...common.clock import is_from_future, rfc3339
+from ...common.errors import CaveauError, InvalidRequest, Sealed
 from ...storage.raft.interface import Server
 from . import certificates
 from .autopilot import Autopilot

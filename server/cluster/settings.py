@@ -12,12 +12,12 @@ from typing import Annotated, Any, Self
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.host.files import UNREADABLE_ERRNOS, write_private
+from ...common.records import record_class
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
+from ...common.trust import read_certificates
 from ...framework import Field
-from ...framework.errors import InvalidRequest
-from ...framework.host.files import UNREADABLE_ERRNOS, write_private
-from ...framework.records import record_class
-from ...framework.tls.trust import read_certificates
 from ...framework.wire import is_port, parse_bool, parse_duration
 from ...storage.unknown_settings import warn_of_unknown
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import TYPE_CHECKING, Any
 from weakref import WeakSet
 
-from ...framework.errors import NotActive, StoredByNewer, Unavailable
+from ...common.errors import NotActive, StoredByNewer, Unavailable
 from ...storage.barrier import KEYRING, ROOT, WrongRootKey
 from ..access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX
 from ..audit.devices import HEADERS_KEY

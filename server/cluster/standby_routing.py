@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from ...framework.errors import CaveauError, NotFound
+from ...common.errors import CaveauError, NotFound
 
 if TYPE_CHECKING:
     from ..access.requests.request import LogicalRequest

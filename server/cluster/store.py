@@ -10,8 +10,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any, Self
 
-from ...framework.errors import StoreError
-from ...framework.host.paths import exists
+from ...common.errors import StoreError
+from ...common.host.paths import exists
 from ...storage.raft.driver import Driver
 from ...storage.raft.interface import Server
 from ...storage.raft.state_machine.sqlite import SqliteStateMachine

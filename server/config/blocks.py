@@ -6,7 +6,7 @@ from collections.abc import Container, Iterator
 from dataclasses import replace
 from typing import Any
 
-from ...framework.formats.hcl import Block, Item, Value
+from ...common.formats.hcl import Block, Item, Value
 from . import ignored_directives
 from .directives import directives
 from .values import Kind

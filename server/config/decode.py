@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Any, TypeVar
 
-from ...framework.formats.hcl import Block, HclError, parse
+from ...common.formats.hcl import Block, HclError, parse
 from . import ignored_directives
 from .blocks import BlockReader, ConfigError, with_location, with_lower_names
 from .directives import directives

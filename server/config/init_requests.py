@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import field
 from typing import Any
 
-from ...framework.formats.hcl import Block
-from ...framework.records import record_class
+from ...common.formats.hcl import Block
+from ...common.records import record_class
 from .values import to_plain
 
 OPERATIONS = {"create": "update"} | {name: name for name in ("update", "read", "delete", "list", "patch", "scan")}

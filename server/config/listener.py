@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import field
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from .directives import EMPTY_MAPPING, directive
 from .values import (
     ADDRESS,

@@ -10,8 +10,8 @@ from pathlib import Path
 from types import MappingProxyType
 from typing import Any, TypeVar
 
+from ...common.host.paths import is_directory, is_file
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
-from ...framework.host.paths import is_directory, is_file
 from ...framework.wire import parse_bool
 from . import acme
 from .blocks import ConfigError

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from dataclasses import field, replace
 
 from ...common.booleans import BOOLEANS
-from ...framework.records import record_class
+from ...common.records import record_class
 from .directives import EMPTY_MAPPING, directive, empty_mapping
 from .init_requests import InitRequest
 from .listener import ListenerConfig

@@ -9,8 +9,8 @@ from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
 
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.stored_record import StoredRecord
 
 ADDRESS_KEY: Final = "core/address"

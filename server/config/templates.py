@@ -13,8 +13,8 @@ from itertools import groupby
 from pathlib import Path
 from typing import Any, Final, NamedTuple, TypeAlias
 
-from ...framework.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
-from ...framework.formats.regex import Regex
+from ...common.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
+from ...common.formats.regex import Regex
 
 _ROUTES: Final = Path("/proc/net/route")
 

@@ -15,8 +15,8 @@ from typing import Any, TypeAlias
 
 import orjson
 
-from ...framework.formats.hcl import Block, Octal, Value
-from ...framework.records import record_class
+from ...common.formats.hcl import Block, Octal, Value
+from ...common.records import record_class
 from ...framework.wire import INT, parse_bool, parse_duration, type_name
 
 Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network

@@ -8,11 +8,11 @@ from collections import deque
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Final
 
+from ...common.errors import CaveauError, InvalidRequest, NotFound
+from ...common.formats.globs import matches
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import CaveauError, InvalidRequest, NotFound
 from ...framework.formats.filters import compile_filter
-from ...framework.formats.globs import matches
 from ..access.policy import ACL
 from ..access.requests.request import CoreRequest, LogicalRequest
 from ..access.requests.routing import Routing

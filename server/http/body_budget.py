@@ -18,10 +18,10 @@ from contextlib import suppress
 from dataclasses import field
 from ipaddress import ip_address
 
-from ...framework.errors import Unavailable
-from ...framework.host.machine import system_memory
-from ...framework.records import record_class
+from ...common.errors import Unavailable
+from ...common.records import record_class
 from ..config import ServerConfig
+from .system_memory import system_memory
 
 _CHECK_INTERVAL_SECONDS = 0.25  # between progress checks, while bodies are waiting
 _MIN_PROGRESS_BYTES = 64 << 10  # a body is slow if less than this has arrived since it last made progress

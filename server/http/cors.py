@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ...common.records import record_class
 from ...framework.leniency import COMPOSED_HEADER
-from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...framework.trials import ADVICE_HEADER
 

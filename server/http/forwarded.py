@@ -13,8 +13,8 @@ import ssl
 from collections.abc import Iterable
 from urllib.parse import unquote_to_bytes
 
-from ...framework.errors import InvalidRequest
-from ...framework.tls.trust import certificates_in
+from ...common.errors import InvalidRequest
+from ...common.trust import certificates_in
 from ..config import ListenerConfig
 from ..config.values import Network
 from .http_request import HttpRequest

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from multidict import CIMultiDictProxy
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ..access.requests.request import ClientConnection
 from ..config import ListenerConfig
 from .outbox import Outbox

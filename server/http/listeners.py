@@ -21,7 +21,6 @@ from functools import partial
 from pathlib import Path
 
 from ...framework.concurrency import tasks
-from ...framework.host.machine import system_memory
 from ..access.requests.request import InFlightRequest
 from ..config import ConfigError, ListenerConfig, join_address
 from ..config.directives import reloadable_settings
@@ -30,6 +29,7 @@ from .client_socket import address_of
 from .connection import Handler, Server
 from .listening_sockets import BACKLOG, tcp_socket, unix_socket
 from .proxy_protocol import read_proxy_header
+from .system_memory import system_memory
 from .tls import FileStats, ServerContext, check_dates, server_context, stat_tls_files
 
 _log = logging.getLogger("caveau.server.listeners")

@@ -129,7 +129,7 @@ def _remove_stale(path: Path) -> None:
 
 def _set_owner(path: Path, config: ListenerConfig) -> None:
     """Change the socket's owner to the configured ``socket_user`` and ``socket_group``, if they are set."""
-    from ...framework.host.owners import resolve_owner
+    from ...common.host.owners import resolve_owner
 
     user, group = config.socket_user, config.socket_group
     if not user and not group:

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import final
 
-from ...framework.errors import CaveauError
+from ...common.errors import CaveauError
 from .framing import Framing
 from .head_parser import BadHead, Head, HeadParser
 from .http_request import HTTP_1_1, HttpRequest, RequestConnection

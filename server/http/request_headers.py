@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from ...framework.wire import parse_duration
 from .replication_state import INCONSISTENT, INDEX, POLICIES, Index
 

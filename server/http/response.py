@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 
 import orjson
 
-from ...framework.clock import system_time
+from ...common.clock import system_time
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.toolkit.large_responses import SMALL_RESPONSE_BYTES
 from ..config import ListenerConfig

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 
+from ...common.host import memory
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.host import memory
 from ..access.requests.request import LogicalRequest
 from .body_budget import anonymous_client_key
 from .http_request import HttpRequest

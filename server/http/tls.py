@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
 
-from ...framework.clock import system_datetime
-from ...framework.tls.trust import diagnose_pem_file
+from ...common.clock import system_datetime
+from ...common.trust import diagnose_pem_file
 from ..config import ConfigError, ListenerConfig
 from . import key_exchange
 

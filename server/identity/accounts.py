@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Collection, Iterable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast, runtime_checkable
 
+from ...common.errors import NotFound, PermissionDenied, StorageDamaged, UnsupportedPath, existing
+from ...common.records import record_class
 from ...framework import Request, Response, View
-from ...framework.errors import NotFound, PermissionDenied, StorageDamaged, UnsupportedPath, existing
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.prefix import PrefixView
@@ -22,11 +22,11 @@ from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests
 from ..access.tokens.entry import LOGIN, TokenEntry, login_key
 from ..mounts.mounts import Mount, MountEntry, Router, stored_mounts
-from .records import Alias, Entity, Profile
-from .store import IdentityStore
+from .store.records import Alias, Entity, Profile
+from .store.store import IdentityStore
 
 if TYPE_CHECKING:
-    from .passkey_records import Passkey
+    from .store.passkey_records import Passkey
 
 _MAX_USERNAME_LENGTH: Final = 255
 

@@ -5,12 +5,12 @@ from __future__ import annotations
 import logging
 from collections.abc import Collection
 
+from ...common.errors import InvalidRequest
 from ...framework import Auth
-from ...framework.errors import InvalidRequest
 from ...framework.storage import ReadView
 from ..mounts.mounts import CASE_SENSITIVE_TYPES, NOT_CHOSEN, MountEntry
-from .directory import Directory, T, alias_names
-from .store import IdentityStore
+from .store.directory import Directory, T, alias_names
+from .store.store import IdentityStore
 
 _log = logging.getLogger(__name__)
 _MAX_LOGGED_LENGTH = 200

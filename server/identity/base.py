@@ -6,9 +6,9 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 from typing import Annotated, Any, Protocol
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, MultipleErrors, existing
 from ...framework import Field, Params, Response
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, MultipleErrors, existing
 from ...framework.leniency import vault_would_reject
 from ...framework.storage import ReadView
 from ...framework.wire import ANY_CASE, PAIRS
@@ -17,8 +17,8 @@ from ..access.requests.quota_enforcement import forbid_revocation_quota
 from ..access.requests.request import CoreRequest
 from ..mounts.mounts import Mount, MountEntry, Router
 from .alias_case import require_same_spelling
-from .directory import Directory, T
-from .records import Alias, Entity, Group
+from .store.directory import Directory, T
+from .store.records import Alias, Entity, Group
 
 _MAX_METADATA_PAIRS, _MAX_KEY_LENGTH, _MAX_VALUE_LENGTH = 64, 128, 512
 _MAX_NAME_LENGTH = 1024

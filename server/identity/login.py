@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from ...common.errors import PermissionDenied
 from ...framework import Auth, Response
-from ...framework.errors import PermissionDenied
 from ...storage.store import Store
 from ..access.logins.logins import Logins
 from ..access.requests.privileged import root_view
@@ -17,9 +17,9 @@ from .alias_case import check_case
 from .mfa.enforcer import MfaEnforcer
 
 if TYPE_CHECKING:
+    from .credentials.session_revocations import SessionRevocations
     from .mfa.login import LoginMfa
-    from .session_revocations import SessionRevocations
-    from .store import IdentityStore
+    from .store.store import IdentityStore
 
 
 @dataclass

@@ -12,9 +12,9 @@ from functools import cache
 from typing import Final
 from urllib.parse import quote
 
-from ...framework.errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ...common.errors import CaveauError, InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ...common.records import record_class
 from ...framework.messages import NOTHING
-from ...framework.records import record_class
 from ...framework.routes import Route
 from ...framework.storage import View
 from ...framework.wire import name_wire

@@ -14,9 +14,9 @@ from urllib.parse import quote, unquote
 
 import orjson
 
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework import View
-from ...framework.errors import InvalidRequest
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import from_stored, to_stored, tuples
 from ...plugins import Kind

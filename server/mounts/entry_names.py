@@ -7,8 +7,8 @@ from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from typing import Final, Self
 
+from ...common.errors import StorageDamaged
 from ...common.text import printable
-from ...framework.errors import StorageDamaged
 from ...framework.storage import ReadView
 from .layout import NAMESPACES, ROOT, ROOT_NAMESPACE_ID, Namespace
 from .mounts import MountEntry

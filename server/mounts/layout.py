@@ -21,10 +21,10 @@ namespaces/<id>/core/auth/<uuid>          auth mount table
 namespaces/<id>/core/mounts-changed       unused; stores of earlier releases have it
 namespaces/<id>/logical/<uuid>/...        data of a secrets engine
 namespaces/<id>/auth/<uuid>/...           data of an auth method
-namespaces/<id>/identity/...              entities and groups, see server/identity/store.py
+namespaces/<id>/identity/...              entities and groups, see server/identity/store/store.py
 namespaces/<id>/sys/policy/<name>         ACL policies
 namespaces/<id>/sys/password/<name>       password policies
-namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/sys/applied.py; the key is in applied-key
+namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/apply/routes.py; the key is in applied-key
 namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see adoption/new_mount.py
 namespaces/<id>/sys/token/...             tokens: id/, parent/, entity/, generation/, anchor/, visited/, accessor/,
                                           batch-keys; in the root namespace also ending/, disabled/, batch-generation
@@ -41,7 +41,7 @@ import zlib
 from collections.abc import Iterable, Mapping
 from dataclasses import field
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 

@@ -11,8 +11,8 @@ from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
 
 import orjson
 
+from ...common.errors import InvalidRequest
 from ...framework import Engine, Field, Request, Response, View
-from ...framework.errors import InvalidRequest
 from ...framework.messages import NOTHING
 from ...framework.metrics import Counter, Timing
 from ...framework.recent_cache import RecentCache

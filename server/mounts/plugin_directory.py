@@ -6,9 +6,9 @@ import os
 import stat
 from pathlib import Path
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.paths import is_file
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest
+from ...common.host.paths import is_file
+from ...common.records import record_class
 from ...plugins import PluginSpec
 from .catalog import CatalogEntry
 

@@ -7,7 +7,7 @@ from importlib.metadata import Distribution, EntryPoint, PackageNotFoundError, d
 from typing import Any
 
 from ... import VAULT_VERSION
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 BUILTIN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
 """The version that Vault shows for built-in plugins."""

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field, fields, replace
 from importlib import import_module
 from typing import Any, ClassVar, NamedTuple, TypeVar, cast, dataclass_transform
 
+from ...common.errors import UnsupportedOperation, UnsupportedPath
 from ...framework import Context, Engine, Request, View
-from ...framework.errors import UnsupportedOperation, UnsupportedPath
 from ...framework.messages import Handler
 from ...framework.routes import METHODS, Route
 from ...framework.server_files import NO_FILES

@@ -13,11 +13,11 @@ import asyncio
 import logging
 from dataclasses import replace
 
+from ...common.clock import Clock, rfc3339
+from ...common.errors import StoreError
+from ...common.records import record_class
 from ...framework import View
-from ...framework.clock import Clock, rfc3339
 from ...framework.concurrency import tasks
-from ...framework.errors import StoreError
-from ...framework.records import record_class
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder

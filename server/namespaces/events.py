@@ -11,9 +11,9 @@ from typing import Any, Final, Protocol
 
 import orjson
 
-from ...framework.clock import Clock, rfc3339
+from ...common.clock import Clock, rfc3339
+from ...common.records import record_class
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.records import record_class
 from ..mounts.mounts import Mount, Router
 
 _MAX_PENDING_EVENTS: Final = 10_000  # events waiting to be distributed

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from ...common.errors import existing
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import existing
 from ...framework.routes import Route
 from ...framework.toolkit.hosted import HostedEngine
 from ...framework.toolkit.kv_backend import KvBackend
@@ -16,8 +16,8 @@ from ..access.policy.policies import normalize_policy_names
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
-from ..identity import service_accounts
-from ..identity.records import Entity, Group, Profile
+from ..identity.machines import service_accounts
+from ..identity.store.records import Entity, Group, Profile
 from ..mounts.canonical import resolve, resolve_any, resolve_by_route
 from ..mounts.layout import Namespace
 from ..mounts.mounts import Mount, MountInfo

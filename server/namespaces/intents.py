@@ -21,13 +21,13 @@ from itertools import chain
 from time import perf_counter
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.errors import CaveauError, InvalidRequest, Sealed, StoreError
+from ...common.records import record_class
 from ...framework import Intent, Request, View
-from ...framework.clock import rfc3339
 from ...framework.concurrency import tasks
 from ...framework.concurrency.tasks import NamedLocks
-from ...framework.errors import CaveauError, InvalidRequest, Sealed, StoreError
 from ...framework.problems import Job
-from ...framework.records import record_class
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.folder import Folder
 from ...framework.toolkit.intact_reads import IntactView

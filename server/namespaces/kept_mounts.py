@@ -12,10 +12,10 @@ from dataclasses import replace
 from typing import Any, TypeVar
 from uuid import uuid4
 
+from ...common.errors import CaveauError, StoreUnreachable
+from ...common.records import record_class
 from ...framework import View
 from ...framework.adoption import NotAdopted
-from ...framework.errors import CaveauError, StoreUnreachable
-from ...framework.records import record_class
 from ...framework.toolkit.hosted import HostedEngine
 from ...plugins import Kind
 from ...storage.prefix import PrefixView

@@ -11,12 +11,12 @@ from itertools import chain
 from typing import Any, TypeVar
 from urllib.parse import quote
 
+from ...common.errors import DamagedEntry, InvalidRequest, NotFound
+from ...common.records import record_class
 from ...framework import Context, Engine, Intent, Lease, Request, Response, View
 from ...framework.engine import CertificateAuthority
-from ...framework.errors import DamagedEntry, InvalidRequest, NotFound
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
-from ...framework.records import record_class
 from ...framework.server_files import ServerFiles
 from ...framework.storage import ReadView
 from ...framework.stored_record import stored_fields
@@ -267,14 +267,14 @@ class MountSystem:
 
     async def revoke_other_sessions(self, req: Request, name: str) -> list[str]:
         """Revoke the sessions of the user with the alias ``name``, except the caller's, after a password change."""
-        from ..identity.credentials import Event  # loaded on first use
+        from ..identity.credentials.credentials import Event  # loaded on first use
 
         assert isinstance(req, CoreRequest)
         return await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_CHANGED, name)
 
     async def revoke_refresh_tokens(self, req: Request, name: str) -> None:
         """Report that the user with the alias ``name`` got a different password."""
-        from ..identity.credentials import Event  # loaded on first use
+        from ..identity.credentials.credentials import Event  # loaded on first use
 
         if isinstance(req, CoreRequest):  # otherwise the server itself calls the engine, as during a migration
             await self._tenant.revoker.revoke_for_alias(req, Event.PASSWORD_OVERWRITTEN, name)

@@ -8,9 +8,9 @@ from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import replace
 
+from ...common.errors import DamagedEntry, InvalidRequest, StoreUnreachable
 from ...framework import View
 from ...framework.concurrency import tasks
-from ...framework.errors import DamagedEntry, InvalidRequest, StoreUnreachable
 from ...framework.problems import Job, Problems
 from ...framework.storage import ReadView
 from ...framework.toolkit.hosted import HostedEngine
@@ -29,7 +29,7 @@ from ..access.requests.routing import Routing
 from ..access.tokens import mount_generations
 from ..access.tokens.entry import TokenEntry
 from ..identity.own_login_policy import follow_mount
-from ..identity.store import IdentityStore
+from ..identity.store.store import IdentityStore
 from ..mounts.layout import ROOT, path_conflict_key
 from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, MountEntry, stored_mounts
 from . import scheduled_work

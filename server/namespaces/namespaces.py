@@ -14,11 +14,11 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from ...common.clock import Clock
+from ...common.errors import InvalidRequest, NotFound, Sealed, StorageDamaged, Unavailable
 from ...framework import Context, Engine, View
-from ...framework.clock import Clock
 from ...framework.concurrency import tasks
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NotFound, Sealed, StorageDamaged, Unavailable
 from ...framework.leniency import vault_would_reject
 from ...framework.listing import list_recursive
 from ...framework.metrics import Metrics
@@ -33,7 +33,7 @@ from ..access.requests.request import LogicalRequest
 from ..access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY, WRAPPING_TOKEN_PATHS
 from ..access.tokens.entry import TokenEntry, random_id
 from ..access.tokens.tokens import TokenStore
-from ..identity.refresh_grants import revoke_session_grants
+from ..identity.store.refresh_grants import revoke_session_grants
 from ..mounts.layout import (
     NAMESPACES,
     NO_NAMESPACES,

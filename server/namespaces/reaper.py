@@ -6,10 +6,10 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
-from ...framework.clock import Clock
+from ...common.clock import Clock
+from ...common.errors import NotFound, StoreError, Unavailable
 from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import NotFound, StoreError, Unavailable
 from ...storage.store import Store
 from ..access.expiry.expiry_index import ExpiryIndex
 from ..access.tokens.tokens import EXPIRY_KIND

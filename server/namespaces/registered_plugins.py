@@ -6,10 +6,10 @@ import asyncio
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from ...common.errors import InvalidRequest, Unavailable
+from ...common.host.memory import hide_memory
 from ...framework import Auth, Context, Lease, Request
 from ...framework.adoption import NewMount, OldMount
-from ...framework.errors import InvalidRequest, Unavailable
-from ...framework.host.memory import hide_memory
 from ...framework.leases import renew, revoke
 from ...framework.routes import Route
 from ...framework.storage import ReadView, View

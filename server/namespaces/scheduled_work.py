@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from math import ceil
 
-from ...framework.errors import CaveauError
+from ...common.errors import CaveauError
 from ...framework.storage import View
 from ...storage.prefix import PrefixView
 from ...storage.store import Transaction

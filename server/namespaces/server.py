@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 
+from ...common.records import record_class
 from ...framework import Response
-from ...framework.records import record_class
 from ..access.logins.lockout import Lockout
 from ..access.requests.quotas import Quotas
 from ..access.requests.request import CoreRequest, LogicalRequest

@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator
 from functools import cached_property
 from typing import TYPE_CHECKING
 
-from ...framework.clock import Clock
+from ...common.clock import Clock
 from ...framework.metrics import Metrics
 from ...storage.barrier import Barrier
 from ...storage.store import Store

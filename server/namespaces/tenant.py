@@ -9,10 +9,10 @@ from contextlib import suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
+from ...common.clock import Clock
+from ...common.errors import NotFound, PermissionDenied, StorageDamaged
 from ...framework import View
-from ...framework.clock import Clock
 from ...framework.concurrency import tasks
-from ...framework.errors import NotFound, PermissionDenied, StorageDamaged
 from ...framework.metrics import Metrics
 from ...framework.storage import ReadView
 from ...framework.toolkit.intact_reads import get_intact
@@ -33,12 +33,12 @@ from ..access.requests.routing import Routing
 from ..access.requests.sent_links import SentLinks
 from ..access.requests.wrapping import Wrapping
 from ..access.tokens.tokens import EXPIRY_KIND, ROOT_PATH, TokenEntry
-from ..identity import oidc_schedule
 from ..identity.accounts import Accounts
+from ..identity.credentials.session_revocations import SessionRevocations
+from ..identity.credentials.sessions import Sessions
 from ..identity.login import EntityLogins
-from ..identity.session_revocations import SessionRevocations
-from ..identity.sessions import Sessions
-from ..identity.store import IdentityStore
+from ..identity.oidc import schedule as oidc_schedule
+from ..identity.store.store import IdentityStore
 from ..mounts.external_keys.external_keys import ExternalKeys
 from ..mounts.external_keys.plugin import Host
 from ..mounts.layout import Namespace
@@ -52,14 +52,14 @@ from .shared import SharedServices
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from ..identity.credentials import CredentialRevoker
-    from ..identity.deleted_accounts import DeletedAccounts
-    from ..identity.machine_reports import MachineReports
+    from ..identity.credentials.credentials import CredentialRevoker
+    from ..identity.credentials.deleted_accounts import DeletedAccounts
+    from ..identity.machines.reports import MachineReports
     from ..identity.mfa.changes import Enrollments
     from ..identity.mfa.login import LoginMfa
     from ..identity.mfa.status import TwoFactor
     from ..identity.passkeys.ceremonies import Ceremonies
-    from ..identity.records import Profile
+    from ..identity.store.records import Profile
 
 T = TypeVar("T")
 
@@ -286,7 +286,7 @@ class Tenant:
 
     @cached_property
     def revoker(self) -> CredentialRevoker:
-        from ..identity.credentials import CredentialRevoker
+        from ..identity.credentials.credentials import CredentialRevoker
 
         return CredentialRevoker(
             self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations,
@@ -296,13 +296,13 @@ class Tenant:
 
     @cached_property
     def deleted_accounts(self) -> DeletedAccounts:
-        from ..identity.deleted_accounts import DeletedAccounts
+        from ..identity.credentials.deleted_accounts import DeletedAccounts
 
         return DeletedAccounts(self.store, self.identity, self.revoker, self.mfa, self.two_factor)
 
     @cached_property
     def machine_reports(self) -> MachineReports:
-        from ..identity.machine_reports import MachineReports
+        from ..identity.machines.reports import MachineReports
 
         return MachineReports(self.namespace, self.store, self.router, self.identity)
 

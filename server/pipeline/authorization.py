@@ -6,9 +6,9 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any, Final, NoReturn
 
+from ...common.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework import Response
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.params import PageParams
 from ...framework.routes import Route
 from ...framework.storage import ReadView

@@ -9,10 +9,10 @@ from enum import Enum, auto
 from functools import partial
 from typing import Any, Final
 
+from ...common.errors import PermissionDenied, Sealed
+from ...common.records import record_class
 from ...framework import Lease, View
-from ...framework.errors import PermissionDenied, Sealed
 from ...framework.messages import Caller
-from ...framework.records import record_class
 from ...framework.routes import Route
 from ...storage.prefix import PrefixView
 from ..access.requests.control_group import NeedsApproval

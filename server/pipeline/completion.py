@@ -5,11 +5,11 @@ from __future__ import annotations
 from functools import partial
 from typing import Any, Final
 
-from ...framework import Auth, Lease, Response
-from ...framework.errors import (
+from ...common.errors import (
     CaveauError,
     NeedsLeader,
 )
+from ...framework import Auth, Lease, Response
 from ...framework.messages import Advice
 from ...framework.toolkit.limits import min_limit
 from ...framework.trials import wants_advice

@@ -7,8 +7,8 @@ from collections.abc import Awaitable
 from typing import Protocol
 from urllib.parse import unquote
 
+from ...common.errors import DamagedEntry, PermissionDenied
 from ...framework import Response, View
-from ...framework.errors import DamagedEntry, PermissionDenied
 from ...framework.toolkit.intact_reads import IntactView
 from ...storage.store import Transaction
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 from ... import VAULT_VERSION
+from ...common.errors import MultipleErrors, PermissionDenied, UnsupportedPath
 from ...framework import Response
-from ...framework.errors import MultipleErrors, PermissionDenied, UnsupportedPath
 from ...framework.toolkit.hosted import HostedEngine
 from ..access.requests.request import LogicalRequest
 from ..access.requests.wrapping import invalid_token_error

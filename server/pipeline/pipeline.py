@@ -18,8 +18,7 @@ from functools import partial
 from time import perf_counter
 from typing import Any, Final, NoReturn
 
-from ...framework import Params, Response, View
-from ...framework.errors import (
+from ...common.errors import (
     CaveauError,
     DamagedEntry,
     InvalidCredentials,
@@ -35,6 +34,7 @@ from ...framework.errors import (
     UnsupportedPath,
     forget_traceback,
 )
+from ...framework import Params, Response, View
 from ...framework.metrics import Timing
 from ...framework.trials import wants_advice
 from ...framework.vault_types import compare_request

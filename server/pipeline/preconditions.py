@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ...framework.errors import InvalidRequest, NotFound, UnsupportedOperation
+from ...common.errors import InvalidRequest, NotFound, UnsupportedOperation
 from ...framework.routes import Route
 from ..access.requests.request import IF_NONE_MATCH, CoreRequest
 from ..mounts.route_groups import route_method

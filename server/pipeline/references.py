@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from ...common.errors import CaveauError, NotFound
 from ...framework import Params
-from ...framework.errors import CaveauError, NotFound
 from ...framework.messages import Advice
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests

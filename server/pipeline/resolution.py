@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import replace
 
-from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
+from ...common.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ..access.requests.request import LogicalRequest
 from ..mounts.canonical import ResolvedPath, path_problem, resolve
 from ..namespaces.tenant import Tenant

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 
+from ...common.errors import Unavailable
 from ...framework import View
-from ...framework.errors import Unavailable
 from ..access.requests.request import LogicalRequest
 from ..access.requests.sent_links import record_use
 from ..access.requests.wrapping import invalid_token_error

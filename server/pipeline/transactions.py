@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable
 from math import inf
 from typing import TypeAlias
 
+from ...common.errors import PermissionDenied, Sealed, StoreError, Unavailable
 from ...framework import Response
-from ...framework.errors import PermissionDenied, Sealed, StoreError, Unavailable
 from ...framework.trials import run_trial
 from ...storage.store import Transaction
 from ..access.leases.lease import EXTERNAL_TIMEOUT_SECONDS, failure_message

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from ... import __version__
+from ...common.logs import logs
 from ..config import ServerConfig, cluster_address
 from ..http.listeners import Listener
-from ..telemetry.logs import logs
 
 
 def banner(config: ServerConfig, listeners: Sequence[Listener], cluster_addr: str) -> str:

@@ -18,8 +18,8 @@ from typing import Any
 
 import orjson
 
+from ...common.errors import AlreadyInitialized, CaveauError, InvalidRequest, NotFound, StoreError
 from ...framework import Response, View
-from ...framework.errors import AlreadyInitialized, CaveauError, InvalidRequest, NotFound, StoreError
 from ...storage.keyring import KEY_SIZE
 from ...storage.repair.location import location_of
 from ..access.requests.envelope import envelope
@@ -215,8 +215,8 @@ class _InitRequestRunner:
         resolved = self._resolved_requests[name] = await self._resolve_references(fields)
         progress = self._serialize_progress(name)
         if APPLY in resolved:
-            from ..maintenance.apply.applier import apply
-            from ..maintenance.apply.internal_api import InternalApi
+            from ..apply.applier import apply
+            from ..apply.internal_api import InternalApi
 
             await apply(InternalApi(self._core.handle, self._progress["root_token"]), Path(resolved[APPLY]))
         elif resolved.get("when", True) not in (False, "false"):

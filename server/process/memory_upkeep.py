@@ -5,14 +5,14 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from ...framework.host import memory
-from ...framework.host.swap import keep_out_of_swap
+from ...common.host import memory
+from ...common.host.swap import keep_out_of_swap
 from ...framework.problems import AdvanceNotice
 from ...framework.recent_cache import drop_idle_entries
 from ..config import ServerConfig
 
 if TYPE_CHECKING:
-    from ...framework.host.heap import HeapTrimmer
+    from ...common.host.heap import HeapTrimmer
     from ..core import Core
 
 _SWAP_CAUSE = AdvanceNotice(
@@ -43,7 +43,7 @@ class MemoryUpkeep:
         memory.tune_gc(self._core.namespaces)
         drop_idle_entries(self._core.clock.monotonic())
         with suppress(ImportError, OSError):  # a Python without ctypes, no /proc, or no free file descriptor
-            from ...framework.host.heap import HeapTrimmer  # slow to import
+            from ...common.host.heap import HeapTrimmer  # slow to import
 
             self._trimmer = self._trimmer or HeapTrimmer()
             self._trimmer.trim()

@@ -11,11 +11,11 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
-from ...framework.host.paths import is_file
-from ...framework.host.systemd import notify_systemd
+from ...common.host.paths import is_file
+from ...common.host.systemd import notify_systemd
+from ...common.logs import logs
+from ...common.logs.log_levels import LEVELS
 from ..config import ConfigError, ServerConfig, ineffective_directives
-from ..telemetry.logs import logs
-from ..telemetry.logs.log_levels import LEVELS
 
 _log = logging.getLogger("caveau.server.process")
 _MACOS_OPEN_MAX = 10240

@@ -8,8 +8,8 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from ...framework.errors import CaveauError, InvalidRequest, NotSet
-from ...framework.host.paths import exists, list_directory
+from ...common.errors import CaveauError, InvalidRequest, NotSet
+from ...common.host.paths import exists, list_directory
 from ...framework.storage import Physical
 from ...storage.seals import Seal
 from ...storage.seals.group import SealGroup, ServerSeal

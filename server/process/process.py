@@ -18,13 +18,14 @@ from collections.abc import Coroutine
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+from ...common.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
+from ...common.host import memory
+from ...common.host.systemd import notify_systemd
 from ...framework.clients import resolver
 from ...framework.clients.dialing import new_event_loop
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError, StorageDamaged, StoreUnreachable, Unavailable
-from ...framework.host import memory
-from ...framework.host.systemd import notify_systemd
 from ...framework.storage import ExclusiveStore, LockedStore, Physical, SharedDatabase
+from ...storage.migration_marker import check_no_migration
 from ...storage.repair.location import location_of
 from ..clock.server_clock import ServerClock
 from ..cluster.ha_lock import HaLock
@@ -50,13 +51,13 @@ from .storage_hints import repair_hint, storage_path_hint, with_repair_command
 from .supervision import ExitOnFailure, roll_metrics_periodically
 
 if TYPE_CHECKING:
-    from ...framework.clock import Clock
+    from ...common.clock import Clock
     from ...storage.seals.group import SealGroup, ServerSeal
     from ..cluster.cluster import Cluster
     from ..cluster.node import ClusterNode
-    from .dev import DevOptions
-    from .dev_cluster import DevNode
-    from .dev_server import DevServer
+    from .dev.cluster import DevNode
+    from .dev.dev import DevOptions
+    from .dev.server import DevServer
     from .registration import Registration
     from .workers.pool import WorkerPool
 
@@ -141,7 +142,7 @@ class _Process:
         self.shutdown_requested = asyncio.Event()
         self.dev: DevServer | None = None
         if dev is not None:
-            from .dev_server import DevServer
+            from .dev.server import DevServer
 
             self.dev = DevServer(dev, self.frontend, self.shutdown_requested)
 
@@ -229,11 +230,11 @@ class _Process:
         async with core.seal.lock:  # a server that is already serving must not be unsealed before this check
             await self.check_migration()  # after creating the core, which is needed to close a cluster
         if location := location_of(self.physical):
-            from .seal_entries import check_seal_entries
+            from ..repair.seal_entries import check_seal_entries
 
             await check_seal_entries(self.physical, location)
             if not location.is_raft:
-                from ..maintenance.snapshots.own_sqlite import keep_own_snapshot
+                from ..snapshots.own_sqlite import keep_own_snapshot
 
                 keep_own_snapshot(core.schedules, core.seal, core.storage_monitor)
         core.seal.repair_advice = repair_hint(self.config)
@@ -243,11 +244,9 @@ class _Process:
 
     async def check_migration(self) -> None:
         """Raise StoreError if the storage has an unfinished migration. Waits for an unreachable shared database."""
-        from . import migration
-
         while True:
             try:
-                return await migration.check(self.physical)
+                return await check_no_migration(self.physical)
             except StoreUnreachable:  # the store logs the outage
                 if not isinstance(self.physical, SharedDatabase):
                     raise
@@ -264,7 +263,7 @@ class _Process:
         if isinstance(self.physical, LockedStore):
             tasks.essential(self.tasks.spawn(self.watch_storage_lock(self.physical, core)))
         for applied_config in self.config.applied:
-            from ..maintenance.apply.watcher import Watcher
+            from ..apply.watcher import Watcher
 
             watcher = Watcher(
                 applied_config, core.clock, core.metrics, lambda: core.namespaces, core.unsealed, core.handle
@@ -275,7 +274,7 @@ class _Process:
     def start_notifier(self, core: Core) -> None:
         """Start it before the other tasks, because a server that keeps waiting for its database is a problem too."""
         if not self.dev and (self.config.notify.urls or self.config.notify.heartbeat_url):
-            from .notifications.notifier import Notifier
+            from ..notifications.notifier import Notifier
 
             notifier = Notifier(core)
             self.tasks.spawn(notifier.run())
@@ -286,7 +285,7 @@ class _Process:
         """
         clock: Clock = self.clock
         if self.dev and self.dev.options.control:
-            from .dev_control import MovableClock
+            from .dev.control import MovableClock
 
             clock = MovableClock()
         core = Core(
@@ -375,7 +374,7 @@ class _Process:
 
     async def start_dev_peer(self, config: ServerConfig, cleanup: contextlib.AsyncExitStack) -> DevNode:
         """Start an uninitialized node that shares this dev server's process. ``cleanup`` stops the node."""
-        from .dev_cluster import DevNode
+        from .dev.cluster import DevNode
 
         peer = _Process(config, None, None)
         peer.frontend.middleware = self.frontend.middleware
@@ -422,7 +421,7 @@ class _Process:
             if not await core.seal.initialized():
                 _log.info("this server is not initialized%s", storage_path_hint(self.config))
                 if location := location_of(self.physical):
-                    from ..maintenance.integrity.rollback import warn_of_missing_data
+                    from ..repair.rollback import warn_of_missing_data
 
                     await warn_of_missing_data(location)
 

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from contextlib import suppress
 
 from ... import VAULT_VERSION
+from ...common.errors import CaveauError
 from ...framework.concurrency import tasks
-from ...framework.errors import CaveauError
 from ..config import RegistrationConfig
 from ..core import Core
 from .kubernetes.api import KubernetesObject

@@ -9,15 +9,15 @@ import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
 
-from ...framework.host.systemd import notify_systemd
+from ...common.host.systemd import notify_systemd
+from ...common.logs import logs
+from ...common.logs.log_levels import LEVELS
 from ..config import ConfigError, ServerConfig, load
 from ..config.directives import reloadable_settings
 from ..config.ineffective import changes_that_need_a_restart, ineffective_directives
 from ..core import Core
 from ..http.connection import Handler
 from ..http.listeners import Listener
-from ..telemetry.logs import logs
-from ..telemetry.logs.log_levels import LEVELS
 from .os_integration import print_line
 from .parts import check_audits
 

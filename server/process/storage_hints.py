@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 from pathlib import Path
 
-from ...framework.errors import StorageDamaged
+from ...common.errors import StorageDamaged
 from ...storage.repair.location import RepairNeeded, repair_advice
 from ..config import ServerConfig
 

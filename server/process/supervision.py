@@ -7,9 +7,9 @@ import itertools
 import os
 from typing import TYPE_CHECKING, Any
 
+from ...common.errors import CaveauError
+from ...common.host import memory
 from ...framework.concurrency.tasks import FATAL
-from ...framework.errors import CaveauError
-from ...framework.host import memory
 from ...framework.metrics import INTERVAL
 from .memory_upkeep import MemoryUpkeep
 

@@ -13,9 +13,9 @@ from dataclasses import field
 from typing import Any
 from uuid import uuid4
 
-from ...framework.errors import CaveauError, InvalidRequest
+from ...common.errors import CaveauError, InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.base64text import decode_unpadded
-from ...framework.records import record_class
 from ...storage.pgp import PgpKey, check_cost
 from .shares import ShareCollector, check_nonce, decode_share
 from .unseal import SealCore

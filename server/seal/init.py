@@ -7,10 +7,10 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from ...framework.errors import AlreadyInitialized, InvalidRequest
+from ...common.errors import AlreadyInitialized, InvalidRequest
+from ...common.records import record_class
 from ...framework.listing import list_recursive
 from ...framework.messages import NOTHING
-from ...framework.records import record_class
 from ...storage.barrier import KEYRING, ROOT
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey, check_cost

@@ -16,8 +16,8 @@ from uuid import uuid4
 
 import orjson
 
-from ...framework.errors import InvalidRequest, OutcomeUnknown
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest, OutcomeUnknown
+from ...common.records import record_class
 from ...storage.keyring import KEY_SIZE
 from ...storage.pgp import PgpKey, check_cost
 from ...storage.verified_commit import commit_and_verify

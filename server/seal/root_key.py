@@ -12,8 +12,8 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from ...framework.clock import Clock, rfc3339
-from ...framework.errors import InvalidRequest, StoreError
+from ...common.clock import Clock, rfc3339
+from ...common.errors import InvalidRequest, StoreError
 from ...framework.storage import LEADER_ADDRESS, Batch, Physical
 from ...storage.barrier import Barrier
 from ...storage.keyring import KEY_SIZE

@@ -9,8 +9,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from ...common.clock import rfc3339
 from ...common.durations import format_duration
-from ...framework.clock import rfc3339
 from .unseal import SealCore
 
 log = logging.getLogger(__name__)

@@ -7,9 +7,9 @@ import hmac
 from base64 import b64encode
 from collections.abc import Sequence
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
+from ...common.records import record_class
 from ...framework.formats.base64text import decode
-from ...framework.records import record_class
 from ...storage import shamir
 from ...storage.pgp import PgpKey, parse_keys
 

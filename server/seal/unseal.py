@@ -10,10 +10,10 @@ from typing import Any
 from uuid import uuid4
 
 from ... import __version__
-from ...framework.clock import Clock
+from ...common.clock import Clock
+from ...common.errors import AlreadyInitialized, InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
+from ...common.records import record_class
 from ...framework.concurrency import tasks
-from ...framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StorageDamaged, StoreError, Unavailable
-from ...framework.records import record_class
 from ...framework.storage import Physical, SharedDatabase
 from ...storage.barrier import Barrier, WrongRootKey
 from ...storage.seals import LOCAL_SEAL_TYPES, WrongSealKey

@@ -7,9 +7,9 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
 
+from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, NoParams, Params, Response, delete, read, update
 from ...framework.clients.probe import probe
-from ...framework.errors import InvalidRequest, NotFound
 from ...framework.messages import Trial
 from ...framework.toolkit.intact_reads import IntactView
 from ...framework.trials import is_loopback

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable
 from time import perf_counter
 from typing import Any, Protocol, TypeVar
 
-from ...framework.errors import MultipleErrors, UnsupportedPath
+from ...common.errors import MultipleErrors, UnsupportedPath
 from ...framework.metrics import Metrics
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated
 
+from ...common.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework import Field, Params, Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ...framework.vault_types import empty_item_problem
 from ...framework.wire import TOKEN
 from ..access.logins.token_lookup import RedactedTokenLookup

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.errors import MultipleErrors
 from ...framework import Field, Params, Response, update
-from ...framework.errors import MultipleErrors
 from ..access.requests import control_group
 from ..access.requests.control_group import ControlGroups
 from ..access.requests.privileged import root_view

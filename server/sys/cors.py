@@ -7,8 +7,8 @@ from dataclasses import asdict
 from functools import partial
 from typing import Annotated
 
+from ...common.errors import MultipleErrors
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import MultipleErrors
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
 from ..config.settings import Setting

@@ -9,8 +9,8 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 
+from ...common.errors import NotFound
 from ...framework import Field, NoParams, Params, read
-from ...framework.errors import NotFound
 from ...framework.storage import ReadView
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import RoutingTable

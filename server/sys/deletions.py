@@ -7,8 +7,8 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, NoParams, Params, delete, list_, update
-from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.toolkit.kv_backend import noop_handler
 from ...storage.store import Store
 from ..access.leases.revocations import Revocations
@@ -16,7 +16,7 @@ from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
-from ..identity.store import IdentityStore
+from ..identity.store.store import IdentityStore
 from ..mounts.mounts import SYSTEM_TYPES, MountEntry, Router, clean_path, stored_mounts
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.deletions import Deletion, Deletions

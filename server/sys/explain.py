@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, PermissionDenied
 from ...framework import Field, Params, Response, update
-from ...framework.errors import InvalidRequest, PermissionDenied
 from ...framework.wire import SECONDS, TOKEN
 from ..access.logins.token_lookup import RedactedTokenLookup
 from ..access.policy import Decision

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, Params, delete, list_, patch, read, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.params import PageParams
 from ...framework.wire import PATH_NAME
 from ..access.requests.area import Area

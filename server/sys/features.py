@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.errors import NotFound
 from ...framework import Field, NoParams, Params, list_, read, update
-from ...framework.errors import NotFound
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
 

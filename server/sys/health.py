@@ -6,14 +6,14 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Annotated, Any
 
 from ... import VAULT_VERSION, __version__
+from ...common.errors import InvalidRequest, StoreError
 from ...framework import Field, NoParams, Params, Response, read
-from ...framework.errors import InvalidRequest, StoreError
 from ...framework.problems import Problems
 from ...framework.wire import parse_bool
 from ..access.requests.request import CoreRequest
 from ..cluster.role import RoleStatus
-from ..maintenance.problems import status_fields
 from ..mounts.route_groups import RouteGroup
+from ..problems.problems import status_fields
 
 
 class HealthParams(Params):

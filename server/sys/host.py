@@ -9,8 +9,8 @@ from typing import Any
 
 import orjson
 
+from ...common.clock import rfc3339
 from ...framework import NoParams, list_, read
-from ...framework.clock import rfc3339
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest
 from ..config import ListenerConfig, SealConfig, ServerConfig

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any
 
+from ...common.errors import existing
 from ...framework import Field, NoParams, Params, delete, list_, update
-from ...framework.errors import existing
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
 

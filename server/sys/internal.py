@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Callable
 from typing import Annotated, Any
 
+from ...common.errors import PermissionDenied
 from ...framework import Field, NoParams, Params, read
-from ...framework.errors import PermissionDenied
 from ...framework.messages import Response
 from ...framework.wire import PATH_NAME
 from ..access.requests.request import CoreRequest

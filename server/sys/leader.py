@@ -8,9 +8,9 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from ... import VAULT_VERSION
+from ...common.clock import rfc3339
+from ...common.errors import Sealed
 from ...framework import NoParams, Response, read
-from ...framework.clock import rfc3339
-from ...framework.errors import Sealed
 from ..access.requests.request import CoreRequest
 from ..cluster.ha_lock import HaLock
 from ..config import ServerConfig

@@ -6,8 +6,8 @@ from collections import Counter
 from collections.abc import Callable
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, NoParams, Params, Response, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.messages import tidying
 from ...framework.metrics import Metrics
 from ...framework.wire import SECONDS

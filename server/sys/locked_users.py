@@ -6,8 +6,8 @@ import contextlib
 from collections.abc import Callable
 from typing import Annotated, Any
 
+from ...common.errors import NotFound, PermissionDenied
 from ...framework import Field, Params, read, update
-from ...framework.errors import NotFound, PermissionDenied
 from ...framework.wire import name_wire
 from ..access.logins.lockout import Lockout, LockoutSite, lockout_name, namespaces_with_lockouts
 from ..access.requests.privileged import root_view

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated
 
+from ...common.errors import InvalidRequest
+from ...common.logs import log_levels, logs
+from ...common.logs.log_levels import LEVEL_NAMES
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import InvalidRequest
 from ...framework.messages import JSON_LINES
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
-from ..telemetry.logs import log_levels, logs
-from ..telemetry.logs.log_levels import LEVEL_NAMES
 from ..telemetry.monitor import Monitor
 
 _FORMATS = {"": "standard", "standard": "standard", "json": "json"}

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ..identity.records import Profile
+from ..identity.store.records import Profile
 from ..mounts.mounts import MountInfo
 
 _TEMPLATE_OR_WILDCARD: Final = re.compile(r"\{\{[^{}]*\}\}|[+*]")

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Annotated
 
+from ...common.clock import rfc3339
 from ...framework import Field, NoParams, Params, Response, read
-from ...framework.clock import rfc3339
 from ...framework.metrics import Metrics
 from ..access.requests.request import CoreRequest, InFlightRequest
 from ..config.model import TelemetryConfig

@@ -7,8 +7,8 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework.leniency import vault_would_reject
 from ...framework.misspellings import reject_misspelled_restrictions
 from ...framework.params import specs_of

@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any, NamedTuple
 
+from ...common.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework import Field, Params, Response, update
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NotFound, PermissionDenied
 from ...framework.formats.jsonpieces import MAX_PIECE_BYTES
 from ...framework.messages import NOTHING, Caller, Handler
 from ...framework.storage import View

@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, scan, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.metrics import Metrics
 from ...framework.wire import MAP, PATH_NAME
 from ..access.requests.handler_checks import uses_sudo

@@ -11,8 +11,8 @@ from typing import Annotated, Any
 import orjson
 
 from ... import VAULT_VERSION
+from ...common.errors import CaveauError
 from ...framework import Field, Params, read, update
-from ...framework.errors import CaveauError
 from ...framework.formats.jsontext import dumps
 from ...framework.help import openapi
 from ...framework.messages import Response

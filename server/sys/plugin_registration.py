@@ -6,8 +6,8 @@ import asyncio
 import re
 from typing import Annotated
 
+from ...common.errors import CaveauError, InvalidRequest
 from ...framework import Field, Params
-from ...framework.errors import CaveauError, InvalidRequest
 from ...framework.messages import Advice
 from ...framework.wire import STRINGS
 from ...plugins import Kind

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, Params, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup
 from .base import unsupported_path

@@ -9,8 +9,8 @@ from functools import partial
 from importlib.metadata import EntryPoint
 from typing import Annotated, Any
 
+from ...common.errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
 from ...plugins import Kind
 from ..access.requests.handler_checks import authorize_as
 from ..access.requests.privileged import root_view

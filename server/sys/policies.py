@@ -7,11 +7,11 @@ from dataclasses import replace
 from math import inf
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, MultipleErrors, existing
+from ...common.event_types import event_types_warning
 from ...framework import Field, NoParams, Params, Response, delete, list_, patch, read, update
-from ...framework.clock import rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, MultipleErrors, existing
-from ...framework.event_types import event_types_warning
 from ...framework.formats.base64text import decode_text
 from ...framework.leniency import vault_would_reject
 from ...framework.messages import Advice

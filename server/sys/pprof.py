@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import Annotated
 
+from ...common.errors import InvalidRequest, RateLimited
 from ...framework import Field, NoParams, Params, Response, read
-from ...framework.errors import InvalidRequest, RateLimited
 from ...framework.wire import NUMBER
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup

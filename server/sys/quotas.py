@@ -7,8 +7,8 @@ from collections.abc import Callable
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
 from ...framework import Engine, Field, NoParams, Params, View, delete, list_, read, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.leniency import vault_would_reject
 from ...framework.wire import STRINGS
 from ...storage.transaction import unsettled_names

@@ -6,10 +6,10 @@ from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Any
 
+from ...common.clock import Clock, rfc3339
 from ...common.durations import MICROSECOND, format_duration, format_go
+from ...common.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.clock import Clock, rfc3339
-from ...framework.errors import CaveauError, InvalidRequest, NeedsLeader, StoreError, UnsupportedPath
 from ...framework.params import specs_of
 from ...framework.wire import BOOL, INT, SECONDS
 from ..access.requests.privileged import root_view

@@ -12,8 +12,8 @@ import zlib
 from collections.abc import Callable
 from typing import Annotated, Any, Final
 
+from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, Params, delete, list_, read, update
-from ...framework.errors import InvalidRequest, NotFound, existing
 from ...framework.formats.base64text import decode
 from ...framework.params import PageParams
 from ...framework.wire import name_wire

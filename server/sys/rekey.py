@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Final
 
+from ...common.errors import InvalidRequest, Sealed
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import InvalidRequest, Sealed
 from ...framework.vault_types import json_integer_problem
 from ..access.requests.request import CoreRequest
 from ..mounts.route_groups import RouteGroup

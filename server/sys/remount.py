@@ -8,8 +8,8 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any
 
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, Params, Response, read, update
-from ...framework.errors import InvalidRequest, existing
 from ..access.leases.revocations import Revocations
 from ..access.requests.privileged import root_view
 from ..access.requests.quotas import Quotas

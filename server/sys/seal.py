@@ -9,15 +9,15 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import Annotated, Any, Final
 
+from ...common.errors import Sealed, Unavailable
 from ...framework import Field, NoParams, Params, Response, delete, read, update
-from ...framework.errors import Sealed, Unavailable
 from ...framework.metrics import Metrics
 from ...framework.vault_types import json_integer_problem, padding_problem
 from ...framework.wire import BOOL, INT, SECONDS
 from ..access.requests.request import CoreRequest
 from ..cluster.role import Role
-from ..maintenance.problems import status_fields
 from ..mounts.route_groups import RouteGroup
+from ..problems.problems import status_fields
 from ..seal.generate_root import GenerateRoot, decode_token, to_openbao_format
 from ..seal.init import init_status, initialize
 from ..seal.rotation import configure_rotation, key_status, rotate, rotation_config

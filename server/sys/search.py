@@ -11,10 +11,10 @@ from collections.abc import AsyncIterator, Iterable, Mapping
 from math import inf
 from typing import Annotated, Any, NamedTuple
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, NeedsLeader
 from ...framework import Field, Params, Response, read
-from ...framework.clock import rfc3339
 from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import InvalidRequest, NeedsLeader
 from ...framework.messages import NOTHING
 from ...framework.toolkit.kv_backend import KvBackend, expiry, noop_handler
 from ...framework.wire import SECONDS

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, NoParams, Params, read, update
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest, NotFound
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.sent_links import UNOPENED, SentLink, SentLinks, find_link

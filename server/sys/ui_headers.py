@@ -10,8 +10,8 @@ from typing import Annotated, Any
 
 import orjson
 
+from ...common.errors import InvalidRequest, existing
 from ...framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ...framework.errors import InvalidRequest, existing
 from ...framework.wire import STRINGS, name_wire
 from ..access.requests.area import Area
 from ..access.requests.request import CoreRequest

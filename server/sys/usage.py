@@ -12,7 +12,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
-from ...framework.errors import NotActive, Sealed
+from ...common.errors import NotActive, Sealed
 from ...framework.metrics import Metrics, Value, value
 from ...framework.wire import parse_duration
 from ...storage.prefix import PrefixView

@@ -8,9 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, NamedTuple
 
-from ...framework import Field, Params, Response, read
-from ...framework.concurrency.cooperative_yield import CooperativeYield
-from ...framework.errors import (
+from ...common.errors import (
     CaveauError,
     InvalidRequest,
     NotFound,
@@ -20,6 +18,8 @@ from ...framework.errors import (
     UnsupportedPath,
     existing,
 )
+from ...framework import Field, Params, Response, read
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.toolkit.kv_backend import KvBackend, noop_handler
 from ..access.policy import ACL
 from ..access.policy.merged_rule import OPERATIONS
@@ -27,7 +27,7 @@ from ..access.policy.parse import Rule
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import Subrequests, constant_handler
 from ..access.tokens.entry import TokenEntry
-from ..identity.records import Entity, Profile
+from ..identity.store.records import Entity, Profile
 from ..mounts.mounts import MountInfo
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.inspector import InspectedPath, Inspector

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
+from ...common.clock import rfc3339
+from ...common.errors import InvalidRequest
 from ...framework import Field, Params, Response, read, update
-from ...framework.clock import rfc3339
-from ...framework.errors import InvalidRequest
 from ...framework.leniency import vault_would_reject
 from ..access.requests import wrapping
 from ..access.requests.control_group import ControlGroups

@@ -13,9 +13,9 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, NamedTuple
 
+from ...common.records import record_class
 from ...framework.formats import jsontext
 from ...framework.metrics import INTERVAL, Key, Metrics, Summary, Value, quantile
-from ...framework.records import record_class
 from ..config import TelemetryConfig
 from . import runtime
 

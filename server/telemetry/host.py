@@ -9,7 +9,7 @@ from typing import Any
 
 import psutil
 
-from ...framework.clock import system_time
+from ...common.clock import system_time
 
 _CPU_KEYS = {
     "vendor_id": "vendorId", "cpu family": "family", "model": "model", "stepping": "stepping",

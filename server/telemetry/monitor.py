@@ -7,9 +7,9 @@ import logging
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+from ...common.errors import CaveauError
+from ...common.logs import log_levels
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import CaveauError
-from .logs import log_levels
 
 _MAX_BUFFERED_LINES = 1024
 """Maximum number of buffered lines. A client that falls further behind is disconnected."""

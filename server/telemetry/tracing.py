@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import urlsplit
 
 from ... import __version__
-from ...framework.clock import system_time_ns
-from ...framework.host.optional_packages import extra
+from ...common.clock import system_time_ns
+from ...common.host.optional_packages import extra
 
 if TYPE_CHECKING:
     from opentelemetry.sdk.trace import TracerProvider

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
 from typing import TYPE_CHECKING, Any
 
+from ...common.clock import Clock
+from ...common.errors import Sealed
 from ...framework import Context, Engine
-from ...framework.clock import Clock
-from ...framework.errors import Sealed
 from ...framework.metrics import Metrics
 from ...framework.storage import Physical
 from ...storage.repair.location import location_of
@@ -28,20 +28,21 @@ from ..http.body_budget import BodyBudgets
 from ..http.cors import CORS_KEY, Cors
 from ..http.ui.headers import UI_HEADERS_KEY, load_sent_headers
 from ..installation import NO_CLUSTER, load_cluster
-from ..maintenance.integrity.lost_writes import LostWrites
-from ..maintenance.integrity.monitor import StorageMonitor
-from ..maintenance.lockdown import LOCKDOWN_ID_KEY
-from ..maintenance.problems import ProblemReports
-from ..maintenance.snapshots.hold import INSTANCE_KEY, OwnInstance, RestoreHold
-from ..maintenance.snapshots.local_copies import LocalCopies
-from ..maintenance.snapshots.schedule import Schedules
+from ..lockdown.lockdown import LOCKDOWN_ID_KEY
 from ..mounts.layout import CLUSTER_KEY
 from ..namespaces.server import CurrentValues
+from ..problems.problems import ProblemReports
+from ..repair.lost_writes import LostWrites
+from ..repair.monitor import StorageMonitor
 from ..seal.generate_root import GenerateRoot
 from ..seal.rekey import Rekey
 from ..seal.unseal import SealCore
+from ..snapshots.hold import INSTANCE_KEY, OwnInstance, RestoreHold
+from ..snapshots.local_copies import LocalCopies
+from ..snapshots.schedule import Schedules
 
 if TYPE_CHECKING:
+    from ..apply.status import WatchStatus
     from ..audit.client_counts.counter import ClientCounter
     from ..audit.record import Record
     from ..cluster.cluster import Cluster
@@ -49,12 +50,11 @@ if TYPE_CHECKING:
     from ..config import ServerConfig
     from ..events.webhooks.webhooks import Webhooks
     from ..http.listeners import Listener
-    from ..maintenance.apply.status import WatchStatus
-    from ..maintenance.snapshots.server_snapshots import ServerSnapshots
     from ..namespaces.events import Events
     from ..namespaces.namespaces import Namespaces
     from ..namespaces.tenant import Tenant
     from ..pipeline.pipeline import Pipeline
+    from ..snapshots.server_snapshots import ServerSnapshots
 
 AuditFactory = Callable[["ServerConfig", Clock, Metrics, Callable[["Record"], None] | None], Broker]
 
@@ -140,7 +140,7 @@ class Components(LocalServer):
 
     @cached_property
     def snapshots(self) -> ServerSnapshots:
-        from ..maintenance.snapshots.server_snapshots import ServerSnapshots
+        from ..snapshots.server_snapshots import ServerSnapshots
 
         def kept_entries(meta: Mapping[str, Any]) -> dict[str, bytes]:
             return self.schedules.entries_for_restore(meta) | self.restore_hold.entries_for_restore()

@@ -6,8 +6,8 @@ from functools import partial
 from types import MappingProxyType
 from typing import TYPE_CHECKING
 
+from ...common.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework import Context, Engine
-from ...framework.errors import InvalidRequest, UnsupportedOperation, UnsupportedPath
 from ...framework.routes import Declaration, Route
 from ..mounts.route_groups import GroupedEngine
 from . import route_index

@@ -7,7 +7,7 @@ from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from ...framework.errors import InvalidRequest, NotFound
+from ...common.errors import InvalidRequest, NotFound
 from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import ROOT
 from .scope import Scope, Services
@@ -15,14 +15,14 @@ from .scope import Scope, Services
 if TYPE_CHECKING:
     from ..access.requests.request import CoreRequest
     from ..identity.grants.holders import Holders
-    from ..identity.invitations import Invitations
-    from ..identity.join_codes import ServerCa
+    from ..identity.machines.join_codes import ServerCa
     from ..identity.mfa.proof import Proofs
     from ..identity.mfa.requirements import Requirements
     from ..identity.mfa.self_service import SelfService
-    from ..identity.offboarding import Offboarding
-    from ..identity.recovery import Recovery
-    from ..identity.store import IdentityStore
+    from ..identity.store.store import IdentityStore
+    from ..identity.users.invitations import Invitations
+    from ..identity.users.offboarding import Offboarding
+    from ..identity.users.recovery import Recovery
     from ..mounts.mounts import Mount, MountEntry
     from ..namespaces.inspector import Inspector
 
@@ -60,7 +60,7 @@ def _requirements(s: Scope) -> Requirements:
 
 
 def _offboarding(s: Scope) -> Offboarding:
-    from ..identity.offboarding import Offboarding
+    from ..identity.users.offboarding import Offboarding
 
     tenant = s.tenant
     return Offboarding(
@@ -70,7 +70,7 @@ def _offboarding(s: Scope) -> Offboarding:
 
 
 def _recovery(s: Scope) -> Recovery:
-    from ..identity.recovery import Recovery
+    from ..identity.users.recovery import Recovery
 
     return Recovery(s.tenant.identity, s.tenant.accounts, s.tenant.mfa, s.tenant.two_factor, s.tenant.ceremonies)
 
@@ -82,7 +82,7 @@ def _self_service(s: Scope) -> SelfService:
 
 
 def _invitations(s: Scope) -> Invitations:
-    from ..identity.invitations import Invitations
+    from ..identity.users.invitations import Invitations
 
     async def identity_of(namespace: str) -> IdentityStore:
         return (await s.tenant.token_tenant(TokenEntry(namespace=namespace))).identity
@@ -122,7 +122,7 @@ async def _revoke_lease(s: Scope, namespace_id: str, lease_id: str) -> None:
 
 
 async def _server_ca(s: Scope) -> ServerCa:
-    from ..identity.join_codes import ServerCa
+    from ..identity.machines.join_codes import ServerCa
 
     root = await s.namespaces.tenant(ROOT)
     for listener in s.core.config.listeners:

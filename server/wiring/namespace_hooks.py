@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Iterable
 from typing import TYPE_CHECKING
 
-from ...framework.errors import Sealed
+from ...common.errors import Sealed
 from ..namespaces.server import ServerHooks
 
 if TYPE_CHECKING:

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...framework.clock import rfc3339
+from ...common.clock import rfc3339
+from ...common.logs import logs
 from ...framework.problems import AdvanceNotice, Problems
 from ...storage.seals.group import SealGroup
-from ..telemetry.logs import logs
 
 if TYPE_CHECKING:
     from ..audit import Broker

@@ -37,7 +37,7 @@ def create_role(core: Components) -> Role:
         if ha is not None:
             role.start_forwarding(ha)
         if raft is not None:
-            from ..maintenance.snapshots.own_raft import RaftOwnSnapshot
+            from ..snapshots.own_raft import RaftOwnSnapshot
 
             core.schedules.writer.own = RaftOwnSnapshot(raft, core.seal)
             role.healer, raft.healer.transfer_leadership = raft.healer, role.step_down

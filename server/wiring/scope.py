@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING
 
-from ...framework.errors import Sealed
+from ...common.errors import Sealed
 from ..access.requests.area import Area
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from ...common.errors import Sealed
 from ...framework import Context, Response
-from ...framework.errors import Sealed
 from ...framework.vault_types import compare_request
 from ..access.requests.request import CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion

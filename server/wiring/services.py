@@ -9,8 +9,8 @@ from ..access.leases.abandoned import dismiss_abandoned, list_abandoned
 from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
 from ..access.tokens import lease_parents
-from ..maintenance.snapshots.records import CONFIG_PREFIX, STATUS_PREFIX
-from ..maintenance.snapshots.restore_report import REPORT_KEY
+from ..snapshots.records import CONFIG_PREFIX, STATUS_PREFIX
+from ..snapshots.restore_report import REPORT_KEY
 from ..version_history import VERSIONS_KEY
 from .kernel_services import KERNEL_SERVICES, inspector, proofs
 from .scope import Scope, Services
@@ -19,8 +19,8 @@ from .webhooks import active_webhooks
 if TYPE_CHECKING:
     from ..access.requests.routing import RoutingTable
     from ..config.settings import Setting
-    from ..identity.records import Entity
-    from ..identity.store import IdentityStore
+    from ..identity.store.records import Entity
+    from ..identity.store.store import IdentityStore
     from ..mounts.layout import Namespace
     from ..mounts.route_groups import GroupEntry
 
@@ -47,7 +47,7 @@ def services_of(scope: Scope, group: GroupEntry, names: list[str]) -> _ByField:
 def _identity(s: Scope, *folders: str) -> IdentityStore:
     """Return a store that can write only ``folders`` below ``identity/``. Apart from these, it can read entities and
     groups by ID, generations and passkeys. It shares no object with the kernel's store, not even cached profiles."""
-    from ..identity.store import IdentityStore
+    from ..identity.store.store import IdentityStore
 
     identity = IdentityStore(s.tenant.namespace.prefix, s.tenant.store, s.tenant.clock, lambda mount: None)
     prefix = f"{s.tenant.namespace.prefix}identity/"
@@ -61,7 +61,7 @@ def _setting(s: Scope, setting: Setting[Any], *other_keys: str) -> _ByField:
 
 
 def _applied(s: Scope) -> _ByField:
-    from ..sys.applied import storage_paths
+    from ..apply.routes import storage_paths
 
     return {"area": s.area(*storage_paths(s.tenant.namespace)), "watched_directories": s.core.watched_directories}
 
@@ -102,8 +102,8 @@ def _events(s: Scope) -> _ByField:
 
 
 def _oidc(s: Scope) -> _ByField:
+    from ..identity.oidc.schedule import CODE_KIND, ROTATION_KIND
     from ..identity.oidc.session import ProviderTokens
-    from ..identity.oidc_schedule import CODE_KIND, ROTATION_KIND
 
     tenant = s.tenant
     return {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from ...framework.errors import NotActive
+from ...common.errors import NotActive
 from ..access.requests.area import Area
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from typing import Any
 
 from sqlalchemy import any_, func, select
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from ...framework.metrics import Key, Timing
 from ...framework.storage import Batch
 from ..group_commit import CommitGroup, GroupCommitter, failed_commit

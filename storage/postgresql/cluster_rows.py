@@ -22,7 +22,7 @@ import asyncpg
 import orjson
 from sqlalchemy import select
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ..listing import prefix_end
 from .commits import CHANGE_LOG_PREFIX, change_log_key, changed_keys
 from .database import END_OF_ENTRIES, Database

@@ -14,9 +14,9 @@ from contextlib import suppress
 from math import inf
 from typing import Any
 
-from ...framework.clock import boot_time
+from ...common.clock import boot_time
+from ...common.errors import StoreError, StoreUnreachable
 from ...framework.concurrency import tasks
-from ...framework.errors import StoreError, StoreUnreachable
 from ..raft.interface import Configuration, MembershipRefused, NotLeader, Role, Server, Status
 from .cluster_rows import ClusterSession, DatabaseState, Lease, Member
 from .commits import Commit

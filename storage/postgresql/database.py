@@ -9,8 +9,8 @@ from typing import Any
 import asyncpg
 from sqlalchemy import select
 
+from ...common.errors import InvalidRequest, StoreError
 from ...framework.clients.postgresql_url import Url
-from ...framework.errors import InvalidRequest, StoreError
 from .errors import to_store_error
 from .leader_row import LeaderRow
 from .read_pool import ReadPool

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncpg
 
+from ...common.errors import StoreError, StoreUnreachable
 from ...framework.clients.postgresql_url import NOT_WRITABLE, is_login_rejected
-from ...framework.errors import StoreError, StoreUnreachable
 
 DATABASE_ERRORS = (
     asyncpg.PostgresError,

@@ -11,9 +11,9 @@ from abc import ABC, abstractmethod
 from collections.abc import Collection
 from secrets import randbelow
 
-from ...framework.clock import boot_time
+from ...common.clock import boot_time
+from ...common.errors import StoreUnreachable
 from ...framework.concurrency import tasks
-from ...framework.errors import StoreUnreachable
 from ..raft.interface import Listener
 from .cluster_rows import ClusterSession, DatabaseState, open_member_session
 from .commits import LOST_WRITES

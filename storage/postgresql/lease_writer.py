@@ -10,7 +10,7 @@ from math import inf
 
 import asyncpg
 
-from ...framework.errors import CaveauError, OutcomeUnknown, StoreError
+from ...common.errors import CaveauError, OutcomeUnknown, StoreError
 from ..raft.interface import NotLeader
 from .cluster_rows import LEASE_KEY, Lease, encode_row, open_member_session
 from .commits import Commit

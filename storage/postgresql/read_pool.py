@@ -9,8 +9,8 @@ from typing import Any
 
 import asyncpg
 
+from ...common.errors import StoreError
 from ...framework.concurrency import tasks
-from ...framework.errors import StoreError
 from .errors import is_disconnect
 
 IDLE_SECONDS = 5.0

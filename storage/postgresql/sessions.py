@@ -9,7 +9,7 @@ from time import monotonic
 
 import asyncpg
 
-from ...framework.backoff import Backoff
+from ...common.backoff import Backoff
 from ...framework.clients.postgresql_url import COMMAND_TIMEOUT_SECONDS, Endpoint, Url, is_login_rejected
 from .pooler import require_own_session
 

@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Awaitable
 from contextlib import suppress
 
-from ...framework.clock import boot_time
-from ...framework.errors import StoreUnreachable
+from ...common.clock import boot_time
+from ...common.errors import StoreUnreachable
 from ...framework.storage import Batch
 from ..group_commit import failed_commit
 from ..raft.interface import NotLeader

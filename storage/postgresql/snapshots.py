@@ -12,8 +12,8 @@ from pathlib import Path
 import asyncpg
 from sqlalchemy import delete, func, select
 
+from ...common.errors import StoreError
 from ...framework.batches import BATCH_BYTES, BATCH_ENTRIES, in_batches, row_size
-from ...framework.errors import StoreError
 from ..raft.log.disk import is_disk_full
 from ..snapshots.scratch import create_private_file
 from ..snapshots.state import build_state, open_reader

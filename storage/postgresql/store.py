@@ -9,7 +9,7 @@ from math import inf
 from typing import TYPE_CHECKING
 
 from ...common.booleans import BOOLEANS
-from ...framework.errors import InvalidRequest, NotSet, StoreError, StoreUnreachable
+from ...common.errors import InvalidRequest, NotSet, StoreError, StoreUnreachable
 from ..unknown_settings import warn_of_unknown
 from .base import BaseStore
 from .commits import Commit

@@ -22,7 +22,7 @@ from sqlalchemy.dialects.postgresql import BYTEA
 from sqlalchemy.dialects.postgresql.base import PGDialect
 from sqlalchemy.schema import CreateTable
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 
 _DIALECT = PGDialect(paramstyle="named")  # type: ignore[no-untyped-call]  # the default style would double each %
 _MAX_IDENTIFIER_BYTES = 63  # PostgreSQL truncates longer ones

@@ -17,9 +17,9 @@ import logging
 import asyncpg
 from sqlalchemy import select, update
 
+from ...common.errors import OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from ...framework.concurrency import tasks
 from ...framework.concurrency.tasks import wait_at_most
-from ...framework.errors import OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from .commits import LOST_WRITES, Commit
 from .database import Database
 from .errors import DATABASE_ERRORS, is_disconnect, require_writable

@@ -12,7 +12,7 @@ import zlib
 from contextlib import suppress
 from pathlib import Path
 
-from ...framework.host.files import sync_path, write_private
+from ...common.host.files import sync_path, write_private
 
 _log = logging.getLogger(__name__)
 

@@ -16,9 +16,9 @@ from pathlib import Path
 from secrets import SystemRandom
 from typing import cast
 
-from ...framework.clock import boot_time
+from ...common.clock import boot_time
+from ...common.errors import StorageDamaged, StoreError
 from ...framework.concurrency.tasks import SharedFuture
-from ...framework.errors import StorageDamaged, StoreError
 from ...framework.storage import Batch
 from ..data_file import StoredRows
 from . import restore

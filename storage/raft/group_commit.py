@@ -7,8 +7,8 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
+from ...common.errors import StoreError
 from ...framework.concurrency.tasks import SharedFuture
-from ...framework.errors import StoreError
 from ...framework.storage import Batch
 from .consensus.proposals import Proposal
 from .consensus.raft import Raft

@@ -7,8 +7,8 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Protocol
 
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.records import record_class
+from ...common.errors import InvalidRequest, StoreError
+from ...common.records import record_class
 from ...framework.stored_record import later_field
 
 

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from functools import partial
 from math import inf
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from .consensus.raft import SAFE_DURING_CYCLE, AppendEntriesDelayed, Raft
 from .consensus.reasons import Reason
 from .consensus.timeouts import Timeouts

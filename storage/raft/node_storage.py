@@ -11,9 +11,9 @@ from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from pathlib import Path
 
-from ...framework.errors import DamagedFile, StorageDamaged, StoreError
-from ...framework.host.files import sync
-from ...framework.host.paths import exists, list_directory
+from ...common.errors import DamagedFile, StorageDamaged, StoreError
+from ...common.host.files import sync
+from ...common.host.paths import exists, list_directory
 from ..schema import FORMAT
 from ..table import sqlite_store_error
 from . import quarantine

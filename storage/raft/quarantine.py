@@ -12,9 +12,9 @@ import sqlite3
 from contextlib import closing
 from pathlib import Path
 
-from ...framework.errors import StoredByNewer
-from ...framework.host.files import UNREADABLE_ERRNOS, sync_path
-from ...framework.host.paths import exists, list_directory
+from ...common.errors import StoredByNewer
+from ...common.host.files import UNREADABLE_ERRNOS, sync_path
+from ...common.host.paths import exists, list_directory
 from ..table import PUT_SQL, RAFT_STATE_PATTERN, is_corruption
 from .log.disk import Disk
 from .log.log_end import LOG_END_FILE_NAME

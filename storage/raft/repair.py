@@ -7,10 +7,10 @@ from collections.abc import Iterator, Sequence
 from contextlib import closing, contextmanager
 from pathlib import Path
 
-from ...framework.errors import StoreError
-from ...framework.host.files import sync_path
-from ...framework.host.paths import is_directory
-from ...framework.records import record_class
+from ...common.errors import StoreError
+from ...common.host.files import sync_path
+from ...common.host.paths import is_directory
+from ...common.records import record_class
 from .disk_id import IDENTITY_FILE_NAMES, read_disk_id
 from .interface import Configuration, DiskIdentity, Server
 from .log.disk import Directory

@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager, closing, suppress
 from pathlib import Path
 from time import perf_counter
 
+from ...common.errors import StoreError
 from ...framework.batches import in_batches, row_size
-from ...framework.errors import StoreError
 from ..table import connect, sqlite_store_error
 from .log import commands
 from .log.commands import EntryKind

@@ -8,8 +8,8 @@ from collections.abc import Callable
 from math import inf
 from pathlib import Path
 
+from ...common.errors import StorageDamaged, StoreError
 from ...framework.concurrency import tasks
-from ...framework.errors import StorageDamaged, StoreError
 from ..table import sqlite_store_error
 from .consensus.election import LogDiverged
 from .consensus.raft import RemovedFromCluster

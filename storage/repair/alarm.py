@@ -10,9 +10,9 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.clock import rfc3339, system_time
-from ...framework.host.files import write_private
-from ...framework.records import record_class
+from ...common.clock import rfc3339, system_time
+from ...common.host.files import write_private
+from ...common.records import record_class
 from .location import Location
 
 ALARM_FILE_NAME = "lost-writes"

@@ -10,8 +10,8 @@ from collections.abc import Iterator
 from mmap import mmap
 from pathlib import Path
 
-from ...framework.host.files import UNREADABLE_ERRNOS
-from ...framework.host.paths import exists
+from ...common.host.files import UNREADABLE_ERRNOS
+from ...common.host.paths import exists
 from ..raft.log.log_end import LOG_END_FILE_NAME
 from ..raft.log.salvage import SegmentData
 from ..raft.state_machine.unseal_copy import UNSEAL_COPY

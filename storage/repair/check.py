@@ -8,8 +8,8 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from ...framework.host.paths import exists
-from ...framework.records import record_class
+from ...common.host.paths import exists
+from ...common.records import record_class
 from .. import digest
 from ..raft.state_machine.base import INITIAL_INDEX
 from ..raft.state_machine.state_file import APPLICATION_ID

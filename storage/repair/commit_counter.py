@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 from zlib import crc32
 
-from ...framework.host.paths import exists
+from ...common.host.paths import exists
 from ..schema import SQLITE_APPLICATION_ID
 from ..sqlite_wal import WalContents, describe_foreign_wal, has_wal, read_only, read_wal, wal_path
 from ..table import is_corruption

@@ -14,8 +14,8 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from zlib import crc32
 
-from ...framework.errors import InvalidRequest, RequestTooLarge, StoreError
-from ...framework.host.paths import list_directory
+from ...common.errors import InvalidRequest, RequestTooLarge, StoreError
+from ...common.host.paths import list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log.commands import NO_OP

@@ -6,7 +6,7 @@ import sqlite3
 from contextlib import suppress
 from pathlib import Path
 
-from ...framework.errors import InvalidRequest
+from ...common.errors import InvalidRequest
 from .. import digest
 from ..schema import FORMAT, has_expected_schema, version
 from ..sqlite_wal import read_only, read_page_from_wal

@@ -11,8 +11,8 @@ from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
 
-from ...framework.errors import StoreError
-from ...framework.host.paths import is_directory, list_directory
+from ...common.errors import StoreError
+from ...common.host.paths import is_directory, list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands

@@ -11,9 +11,9 @@ from contextlib import contextmanager, suppress
 from glob import escape
 from pathlib import Path
 
-from ...framework.errors import DamagedFile, StoreError, StoreInUse
-from ...framework.host.paths import exists, list_directory
-from ...framework.records import record_class
+from ...common.errors import DamagedFile, StoreError, StoreInUse
+from ...common.host.paths import exists, list_directory
+from ...common.records import record_class
 from ..table import DATABASE_FILE_NAME, OWN_RAFT_SNAPSHOT_PREFIX, RAFT_STATE_PATTERN, sqlite_store_error
 
 _DATABASE_SUFFIXES = {".db", ".sqlite", ".sqlite3"}

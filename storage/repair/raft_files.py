@@ -8,8 +8,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ...framework.errors import StoreError
-from ...framework.host.paths import exists, list_directory
+from ...common.errors import StoreError
+from ...common.host.paths import exists, list_directory
 from .. import digest
 from ..raft.interface import Configuration
 from ..raft.log import commands

@@ -5,7 +5,7 @@ from __future__ import annotations
 import sqlite3
 from pathlib import Path
 
-from ...framework.errors import DamagedFile
+from ...common.errors import DamagedFile
 from ..data_file import StoredRows
 from ..snapshots.scratch import rejecting_if_full
 from ..snapshots.state import State, build_state

@@ -22,9 +22,9 @@ from pathlib import Path
 
 import orjson
 
-from ...framework.clock import system_datetime
-from ...framework.host.files import sync_path, write_private
-from ...framework.host.paths import exists
+from ...common.clock import system_datetime
+from ...common.host.files import sync_path, write_private
+from ...common.host.paths import exists
 from .location import Location
 
 _BUILDING, _SAVING, _INSTALLING = "repair-building", "repair-saving", "repair-installing"

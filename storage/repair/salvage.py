@@ -9,9 +9,9 @@ from itertools import count
 from pathlib import Path
 from typing import NamedTuple
 
+from ...common.errors import StoreError
+from ...common.host.paths import exists, list_directory
 from ...framework.batches import in_batches, row_size
-from ...framework.errors import StoreError
-from ...framework.host.paths import exists, list_directory
 from .. import digest
 from ..data_file import StoredRows
 from ..raft.interface import Configuration, Server

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 import os
 
-from ...framework.host.files import sync_path
-from ...framework.host.paths import exists
+from ...common.host.files import sync_path
+from ...common.host.paths import exists
 from ..sqlite_wal import has_wal, wal_path
 from .alarm import ALARM_FILE_NAME, Alarm
 from .commit_counter import find_loss

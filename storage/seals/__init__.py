@@ -7,7 +7,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import ClassVar, Protocol, Self, runtime_checkable
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 
 LOCAL_SEAL_TYPES = frozenset({"shamir", "static"})
 """The seals that depend on no device and no other server."""

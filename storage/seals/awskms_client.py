@@ -18,10 +18,10 @@ from ...clouds.aws.identity import AmbientCredentials
 from ...clouds.aws.signature import Credentials, sign_request
 from ...clouds.aws_hosts import regional_host
 from ...clouds.server_credentials import Permission, check_recipients
+from ...common.clock import SystemClock
+from ...common.errors import InvalidRequest, StoreError
 from ...framework.clients.http_client import TransportError
 from ...framework.clients.retries import AwsRetries
-from ...framework.clock import SystemClock
-from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats.jsontext import parse_object
 from ...framework.messages import NOTHING
 from . import rest

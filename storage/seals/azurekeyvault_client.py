@@ -10,8 +10,8 @@ from ...clouds.azure.config import AzureAccess
 from ...clouds.azure.identity import METADATA_URL
 from ...clouds.azure_hosts import get_cloud
 from ...clouds.server_credentials import Permission, check_recipients
-from ...framework.clock import SystemClock
-from ...framework.errors import InvalidRequest
+from ...common.clock import SystemClock
+from ...common.errors import InvalidRequest
 from ...framework.formats.base64text import encode_urlsafe
 from . import rest
 from .keeper import REQUEST_SECONDS

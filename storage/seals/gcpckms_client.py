@@ -9,7 +9,7 @@ from urllib.parse import quote
 from ...clouds.gcp.api import GoogleClient
 from ...clouds.gcp.config import GoogleConfig
 from ...clouds.server_credentials import Permission, check_recipients
-from ...framework.clock import SystemClock
+from ...common.clock import SystemClock
 from . import rest
 from .keeper import REQUEST_SECONDS
 

@@ -12,9 +12,9 @@ from typing import Final, TypeVar
 
 import orjson
 
-from ...framework.errors import InvalidRequest, StoreError
+from ...common.errors import InvalidRequest, StoreError
+from ...common.records import record_class
 from ...framework.formats import base64text
-from ...framework.records import record_class
 from . import Seal, Versioned, WrongSealKey
 from .shamir import ShamirSeal
 

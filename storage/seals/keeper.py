@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import ClassVar, TypeVar
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from . import WrongSealKey
 
 _T = TypeVar("_T")

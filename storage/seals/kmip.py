@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from typing import ClassVar, Self
 from urllib.parse import urlsplit
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.optional_packages import extra
-from ...framework.tls.trust import client_context, read_certificates
+from ...common.errors import InvalidRequest
+from ...common.host.optional_packages import extra
+from ...common.trust import client_context, read_certificates
 from .keeper import REQUEST_SECONDS, KmsSeal
 from .settings import Settings
 

@@ -26,7 +26,7 @@ from kmip.core.messages.messages import RequestBatchItem, RequestHeader, Request
 from kmip.core.utils import BytearrayStream
 from kmip.services.kmip_protocol import KMIPProtocol
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from . import WrongSealKey
 
 _VERSIONS = {(1, 4): KMIPVersion.KMIP_1_4, (1, 3): KMIPVersion.KMIP_1_3, (1, 2): KMIPVersion.KMIP_1_2}

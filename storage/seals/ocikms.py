@@ -11,8 +11,8 @@ from urllib.parse import urlsplit
 
 import orjson
 
+from ...common.errors import InvalidRequest, StoreError
 from ...framework.clients.json_api import request_json
-from ...framework.errors import InvalidRequest, StoreError
 from ...framework.wire import parse_bool
 from . import WrongSealKey, rest
 from .keeper import REQUEST_SECONDS, KmsSeal

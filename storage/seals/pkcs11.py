@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, ClassVar, Self
 
-from ...framework.errors import InvalidRequest
-from ...framework.host.optional_packages import extra
+from ...common.errors import InvalidRequest
+from ...common.host.optional_packages import extra
 from ...framework.wire import parse_bool
 from .keeper import KmsSeal
 from .pkcs11_token import Pkcs11Token

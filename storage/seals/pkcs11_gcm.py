@@ -9,7 +9,7 @@ from typing import Any
 
 from pkcs11 import GCMParams, Mechanism, MechanismParamInvalid
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 
 _NONCE_SIZE, _TAG_SIZE = 12, 16
 

@@ -22,7 +22,7 @@ from pkcs11 import (
     Session,
 )
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from . import WrongSealKey, pkcs11_gcm
 
 GCM, CBC, OAEP = "AES_GCM", "AES_CBC_PAD", "RSA_PKCS_OAEP"

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from .keeper import REQUEST_SECONDS
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ import logging
 import os
 from pathlib import Path
 
+from ...common.errors import InvalidRequest
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
-from ...framework.errors import InvalidRequest
 from ...framework.wire import strip_pasted
 
 _log = logging.getLogger(__name__)

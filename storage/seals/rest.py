@@ -7,12 +7,12 @@ import os
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, NamedTuple
 
+from ...common.errors import InvalidRequest, StoreError
+from ...common.trust import read_certificates
 from ...framework.clients.http_client import BaseHttpClient
 from ...framework.clients.json_api import ApiError, NoToken
 from ...framework.clients.stdlib_http_client import StdlibHttpClient
-from ...framework.errors import InvalidRequest, StoreError
 from ...framework.formats import base64text
-from ...framework.tls.trust import read_certificates
 
 JsonResponse = dict[str, Any]
 CA_BUNDLE_VARIABLES = ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")

@@ -4,7 +4,7 @@ The entry point names a class that implements ``Seal``. A subclass of ``KmsSeal`
 ``encrypt`` and ``decrypt``.
 """
 
-from ...framework.errors import InvalidRequest, StoreError
+from ...common.errors import InvalidRequest, StoreError
 from . import Seal, Versioned, WrongSealKey
 from .keeper import KmsSeal
 from .settings import Settings

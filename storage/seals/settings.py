@@ -8,7 +8,7 @@ from contextvars import ContextVar, copy_context
 from functools import cache, partial
 from typing import TypeVar
 
-from ...framework.errors import InvalidRequest, NotSet
+from ...common.errors import InvalidRequest, NotSet
 from ...framework.wire import strip_pasted
 from ..unknown_settings import warn_of_unknown
 from .references import resolve_or_keep

@@ -13,7 +13,7 @@ from typing import ClassVar, Self
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework.errors import InvalidRequest, Sealed, StoreError
+from ...common.errors import InvalidRequest, Sealed, StoreError
 from . import WrongSealKey
 from .settings import Settings
 

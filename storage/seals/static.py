@@ -14,8 +14,8 @@ from typing import ClassVar, Self
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
+from ...common.errors import InvalidRequest
 from ...common.text import decode_file_text
-from ...framework.errors import InvalidRequest
 from ...framework.formats import base64text
 from . import WrongSealKey
 from .references import read_reference

@@ -10,12 +10,12 @@ from collections.abc import Mapping
 from typing import Any, ClassVar, Self
 from urllib.parse import quote
 
-from ...framework.backoff import Backoff
-from ...framework.clock import rfc3339, system_time
-from ...framework.errors import InvalidRequest, StoreError
+from ...common.backoff import Backoff
+from ...common.clock import rfc3339, system_time
+from ...common.errors import InvalidRequest, StoreError
+from ...common.trust import client_context, read_certificates
 from ...framework.formats import base64text
 from ...framework.problems import AdvanceNotice
-from ...framework.tls.trust import client_context, read_certificates
 from ...framework.wire import parse_bool
 from . import WrongSealKey
 from .references import resolve

@@ -13,11 +13,11 @@ from http.client import IncompleteRead
 from typing import Any
 from urllib.parse import quote, urljoin, urlsplit
 
+from ...common.errors import InvalidRequest, StoreError
+from ...common.trust import client_context
 from ...framework.clients.http_client import Response, TransportError
 from ...framework.clients.retries import Retries
 from ...framework.clients.stdlib_http_client import StdlibHttpClient
-from ...framework.errors import InvalidRequest, StoreError
-from ...framework.tls.trust import client_context
 
 _TIMEOUT_SECONDS = 10.0
 _INVALID_RESPONSE_MESSAGE = "the response is truncated, or is not from a Vault server"

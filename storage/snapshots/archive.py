@@ -30,7 +30,7 @@ from typing import Any
 
 import orjson
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ..entry_stream import decode_entries, encode_entries
 from ..large_files import IncrementalSyncFile, check_free_space
 from ..snapshot_file import (

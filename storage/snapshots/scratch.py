@@ -13,8 +13,8 @@ from pathlib import Path
 from secrets import token_hex
 from threading import Lock
 
-from ...framework.errors import RequestTooLarge, StoreError
-from ...framework.host.paths import list_directory
+from ...common.errors import RequestTooLarge, StoreError
+from ...common.host.paths import list_directory
 from ..large_files import check_free_space, remove_gradually
 from ..raft.log.disk import is_disk_full
 

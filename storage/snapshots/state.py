@@ -10,8 +10,8 @@ from contextlib import closing
 from pathlib import Path
 from urllib.parse import quote
 
+from ...common.errors import InvalidRequest, StoreError
 from ...framework.batches import in_batches, row_size
-from ...framework.errors import InvalidRequest, StoreError
 from ...framework.storage import Batch
 from ..barrier import KEYRING
 from ..large_files import IncrementalSyncFile

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterable, Iterator
 from dataclasses import field
 
-from ...framework.records import record_class
+from ...common.records import record_class
 from ...framework.toolkit.intact_reads import decrypt_intact
 from ..damaged_keys import original_key
 from ..data_file import Row

@@ -23,8 +23,8 @@ from typing import Any
 
 import orjson
 
-from ...framework.errors import CaveauError, InvalidRequest, RequestTooLarge, StoreError
-from ...framework.host.swap import is_memory_locked, lock_memory
+from ...common.errors import CaveauError, InvalidRequest, RequestTooLarge, StoreError
+from ...common.host.swap import is_memory_locked, lock_memory
 from ..barrier import Barrier
 from ..schema import convert
 from ..table import sqlite_store_error

@@ -8,7 +8,7 @@ from typing import Protocol, runtime_checkable
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
-from ...framework.errors import StoreError
+from ...common.errors import StoreError
 from ..seals import WrongSealKey
 from .proto import BlobInfo, MultiWrapValue
 

@@ -10,9 +10,9 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from ...common.formats.hcl import parse
+from ...common.host.paths import exists, is_directory
 from ...common.text import decode_file_text
-from ...framework.formats.hcl import parse
-from ...framework.host.paths import exists, is_directory
 
 _PROC_DIR = Path("/proc")  # only Linux has it
 _STORAGE_BLOCKS = ("storage", "backend")

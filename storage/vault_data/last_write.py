@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgpack
 
-from ...framework.host.paths import exists, is_directory
+from ...common.host.paths import exists, is_directory
 from .bbolt import Bolt
 from .proto import ConfigurationValue
 

@@ -7,9 +7,9 @@ from collections.abc import Callable
 
 import asyncpg
 
+from ...common.errors import InvalidRequest
 from ...framework.batches import BATCH_ENTRIES, Batcher
 from ...framework.clients.postgresql_url import Url
-from ...framework.errors import InvalidRequest
 from ..postgresql.errors import DATABASE_ERRORS
 from ..postgresql.tables import quote_identifier
 from .copy import EntryCopy

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import msgpack
 
-from ...framework.host.paths import exists, list_directory
+from ...common.host.paths import exists, list_directory
 from .bbolt import Bolt
 from .copy import EntryCopy
 from .proto import ChunkInfo, IndexValue, LogData, LogOperation

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ...framework.formats.varint import decode_varint
+from ...common.formats.varint import decode_varint
 
 _COMPRESSED, _PLAIN = 0, 1
 

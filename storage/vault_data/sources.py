@@ -13,7 +13,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import IO
 
-from ...framework.host.paths import exists, is_directory
+from ...common.host.paths import exists, is_directory
 from ..entry_stream import decode_entries
 from .bbolt import Bolt
 from .unreadable import Unreadable

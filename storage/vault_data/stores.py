@@ -6,8 +6,8 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Protocol
 
-from ...framework.host.paths import exists, is_directory
-from ...framework.records import record_class
+from ...common.host.paths import exists, is_directory
+from ...common.records import record_class
 from .copy import EntryCopy
 from .in_use import server_using
 from .last_write import count_raft_nodes, last_write, latest_mtime

@@ -26,8 +26,9 @@ def _run_in_release(release, arguments):
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         released.unpack(folder, release)
+        tests = released.installed(released.V0_10) / "caveau/tests"  # Its module paths also fit earlier releases.
         for package in ("access_model", "support"):
-            shutil.copytree(Path(__file__).parents[1] / package, folder / "caveau/tests" / package, dirs_exist_ok=True)
+            shutil.copytree(tests / package, folder / "caveau/tests" / package, dirs_exist_ok=True)
         return subprocess.call([*released.python(folder), "-P", "-m", __package__, *arguments, "--release="])
 
 

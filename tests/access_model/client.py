@@ -11,9 +11,9 @@ from typing import NamedTuple
 import caveau.tests.support.quick_passwords  # noqa: F401 - importing it is enough
 import orjson
 from aiohttp import web
-from caveau.framework.errors import CaveauError
-from caveau.server.maintenance.apply import applier, exporter
-from caveau.server.maintenance.apply.internal_api import InternalApi
+from caveau.common.errors import CaveauError
+from caveau.server.apply import applier, exporter
+from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server, SlowStore
 
 DAY = 86400

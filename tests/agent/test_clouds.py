@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 
 import pytest
 from caveau.agent.methods import METHODS, Method, NoCredentials
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, lookup_token
 from caveau.tests.auth.google import google

@@ -18,7 +18,7 @@ from typing import Any
 import hvac
 import pytest
 from caveau.agent.proxy.upstream import Reply, Upstream
-from caveau.framework.backoff import Backoff
+from caveau.common.backoff import Backoff
 from caveau.framework.totp import Totp, parse_url
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, advance_system_clock, lookup_token, run_process

@@ -13,7 +13,7 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
 _ACCOUNT_ID = re.compile(r"(?=.{6,30}$)[a-z]([-a-z0-9]*[a-z0-9])")

@@ -13,7 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 from urllib.parse import unquote
 
-from caveau.framework.clock import parse_rfc3339, rfc3339
+from caveau.common.clock import parse_rfc3339, rfc3339
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
 AUDIENCES = {

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, LoginRefused
+from caveau.common.errors import InvalidRequest, LoginRefused
 
 from .adopted import renew
 

@@ -7,8 +7,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.auth.approle.roles import Role
-from caveau.framework.accounts import IssuedInternal
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidCredentials,
     InvalidRequest,
     NotFound,
@@ -16,6 +15,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from caveau.framework.accounts import IssuedInternal
 from caveau.framework.listing import list_recursive
 from caveau.storage.prefix import PrefixView
 from caveau.tests.auth.adopted import renew

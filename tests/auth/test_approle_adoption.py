@@ -7,7 +7,7 @@ import hmac
 from typing import Any
 
 import pytest
-from caveau.framework.errors import InvalidCredentials, InvalidRequest
+from caveau.common.errors import InvalidCredentials, InvalidRequest
 from caveau.tests.support.adopting import adopt_mount
 
 KEY, NEVER = "the-key-of-the-role", "0001-01-01T00:00:00Z"

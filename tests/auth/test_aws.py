@@ -12,8 +12,8 @@ import pytest
 from botocore.credentials import Credentials
 from caveau.auth.aws import certificates
 from caveau.cli import aws_login
+from caveau.common.errors import InvalidRequest, NotFound, RateLimited
 from caveau.framework import Intent, Request
-from caveau.framework.errors import InvalidRequest, NotFound, RateLimited
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json

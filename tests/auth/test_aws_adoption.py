@@ -8,7 +8,7 @@ import time
 from base64 import b64encode
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew

@@ -18,7 +18,7 @@ import asn1crypto.crl
 import asn1crypto.x509
 import pytest
 from caveau.auth.cert import crls
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_fixed_response, serve_json
 from caveau.tests.support.peers import REFUSING_ADDRESS

@@ -5,7 +5,7 @@ from __future__ import annotations
 from base64 import b64encode
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.support.adopting import adopt_mount
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

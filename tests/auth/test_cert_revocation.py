@@ -3,7 +3,7 @@
 import ssl
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from cryptography import x509
 
 from .test_cert import DER, Identity

@@ -10,7 +10,7 @@ import pytest
 from caveau.cli.commands import login as command
 from caveau.clouds import server_credentials
 from caveau.clouds.gcp import keys as google_keys
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import RSA

@@ -6,7 +6,7 @@ import json
 import time
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, LoginRefused, PermissionDenied
+from caveau.common.errors import InvalidRequest, LoginRefused, PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 

@@ -13,7 +13,7 @@ import pytest
 from caveau.auth.jwt import keysets
 from caveau.auth.jwt.config import Config
 from caveau.auth.jwt.keysets import KeySet
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.auth.kubernetes_api import self_signed_context
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_fixed_response, serve_json

@@ -5,7 +5,7 @@ from __future__ import annotations
 import time
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.support.adopting import adopt_mount
 from caveau.tests.support.tools import needs_cel
 

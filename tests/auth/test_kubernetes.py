@@ -8,10 +8,10 @@ import time
 
 import pytest
 from caveau.auth.kubernetes import reviewer_expiry, roles
+from caveau.common.errors import InvalidRequest, PermissionDenied
+from caveau.common.host import pod
 from caveau.framework.clients import kubernetes_api as api_server
 from caveau.framework.clients.http_client import HttpClient
-from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.framework.host import pod
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import OTHER_RSA
 from caveau.tests.support.waiting import eventually

@@ -8,7 +8,7 @@ import json
 import socket
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.tests.server.harness import Server
 from caveau.tests.server.leaking import lock_down, rotate_across

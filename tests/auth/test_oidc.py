@@ -13,9 +13,9 @@ import hvac
 import jwt
 import pytest
 from caveau.auth.jwt.claims import check_authorized_party
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.tests.server.harness import Server
-from caveau.tests.server.maintenance.test_lockdown import lock_down
+from caveau.tests.server.lockdown.test_lockdown import lock_down
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.rsa_keys import RSA

@@ -6,7 +6,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 import jwt
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import RSA

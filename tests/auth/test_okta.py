@@ -8,8 +8,8 @@ import ssl
 
 import pytest
 from caveau.auth.okta import login as module
+from caveau.common.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
 from caveau.framework.clients.http_client import HttpClient
-from caveau.framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json

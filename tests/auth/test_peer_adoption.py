@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.offline.adoption.migration import migrate_server
 from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier

@@ -14,9 +14,9 @@ from caveau.auth.jwt.keysets import KeySet
 from caveau.auth.jwt.products import gsuite
 from caveau.auth.jwt.provider import Provider
 from caveau.clouds import azure_hosts
-from caveau.framework.clock import SystemClock
-from caveau.framework.errors import InvalidRequest
-from caveau.framework.host import pod
+from caveau.common.clock import SystemClock
+from caveau.common.errors import InvalidRequest
+from caveau.common.host import pod
 from caveau.tests.auth.kubernetes_api import kubernetes_api, self_signed_context
 from caveau.tests.auth.test_jwt import KEY, OTHER, pem, token
 from caveau.tests.server.harness import Server

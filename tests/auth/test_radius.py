@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.auth.radius import client
-from caveau.framework.errors import Conflict, InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import Conflict, InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 from pyrad.packet import AccessAccept, AuthPacket
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import bcrypt
 import pytest
-from caveau.framework.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidCredentials, InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.support import quick_passwords
 

@@ -6,7 +6,7 @@ from base64 import b64encode
 
 import bcrypt
 import pytest
-from caveau.framework.errors import InvalidCredentials
+from caveau.common.errors import InvalidCredentials
 from caveau.tests.support.adopting import adopt_mount
 
 HASH = b64encode(bcrypt.hashpw(b"secret", bcrypt.gensalt(4, b"2a"))).decode()

@@ -8,7 +8,7 @@ from caveau.cli.client import Client
 from caveau.cli.client_settings import Settings
 from caveau.cli.http_api import HttpApi
 from caveau.cli.transport import parse_address
-from caveau.server.maintenance.apply.api import ApiError
+from caveau.server.apply.api import ApiError
 
 from .stub import StubResponse, serving
 

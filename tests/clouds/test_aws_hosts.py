@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from botocore.session import Session
 from caveau.clouds.aws_hosts import PARTITIONS, get_partition, is_service_host, partition_of, regional_host
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 
 pytestmark = pytest.mark.heavy
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.clouds.server_credentials import check_recipients
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 
 
 @pytest.mark.parametrize(("cloud", "url", "is_own"), [

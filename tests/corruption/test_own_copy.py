@@ -8,8 +8,8 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from caveau.server.offline.repair.keys import Credentials
-from caveau.server.offline.repair.run import Request, repair
+from caveau.server.repair.stopped.keys import Credentials
+from caveau.server.repair.stopped.run import Request, repair
 from caveau.storage.repair.location import Location
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.waiting import until
@@ -22,7 +22,7 @@ on_both_storages = pytest.mark.parametrize("owner", ["raft", "file"], indirect=T
 
 _HURRIED = """
 import runpy
-from caveau.server.maintenance.snapshots import own_raft, schedule
+from caveau.server.snapshots import own_raft, schedule
 from caveau.server.process import os_integration
 from caveau.storage.raft.log import retention
 schedule._OWN_SNAPSHOT_CHECK_SECONDS = 0.1

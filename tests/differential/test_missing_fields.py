@@ -11,7 +11,7 @@ import re
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.params import Params
 from caveau.tests.server.harness import Server
 

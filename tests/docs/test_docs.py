@@ -13,7 +13,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.server.identity.credentials import KINDS, Event
+from caveau.server.identity.credentials.credentials import KINDS, Event
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.support.peers import free_port
@@ -117,8 +117,10 @@ def test_only_the_pages_on_upgrades_mention_earlier_releases():
     assert pages == {"upgrading.md", "maintaining.md"}
 
 
-SOURCE_DIRECTORIES = ("framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts",
-           "benchmarks", "helm", "docker")  # fmt: skip
+SOURCE_DIRECTORIES = (
+    "framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts", "benchmarks",
+    "helm", "docker", "common", "delivery",
+)  # fmt: skip
 
 
 @pytest.mark.parametrize("text", TEXTS, ids=lambda text: text.stem)

@@ -5,7 +5,7 @@ import shlex
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.harness import Server
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization

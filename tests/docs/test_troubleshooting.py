@@ -12,7 +12,9 @@ import pytest
 pytestmark = pytest.mark.heavy
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = ("agent", "cli", "framework", "server", "storage", "auth", "engines")
+PACKAGES = (
+    "agent", "cli", "framework", "server", "storage", "auth", "engines", "common", "delivery",
+)  # fmt: skip
 
 
 @cache

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.framework.engine import Context, Engine
 from caveau.framework.formats.jsontext import dumps, loads
 from caveau.framework.messages import Request, Response

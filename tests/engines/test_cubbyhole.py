@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, UnsupportedOperation
 from caveau.engines.cubbyhole import Cubbyhole
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, UnsupportedOperation
 
 
 @pytest.fixture

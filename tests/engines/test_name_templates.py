@@ -5,9 +5,9 @@ from __future__ import annotations
 import re
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers.postgresql import PostgreSql
 from caveau.engines.name_templates import render
-from caveau.framework.errors import InvalidRequest
 
 FIELDS = {"DisplayName": "token-alice", "RoleName": "Reports"}
 NOW = 1_766_298_645.5  # 2025-12-21 06:30:45

@@ -7,8 +7,8 @@ import base64
 import contextlib
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound, UnsupportedPath
 from caveau.engines.totp import TotpKeys
-from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedPath
 from caveau.framework.totp import Totp, parse_url
 
 SECRET = base64.b32encode(b"12345678901234567890").decode()

@@ -5,8 +5,8 @@ import sys
 from typing import Annotated
 
 import pytest
+from caveau.common.errors import UnsupportedOperation, UnsupportedPath
 from caveau.framework.engine import Context, Engine
-from caveau.framework.errors import UnsupportedOperation, UnsupportedPath
 from caveau.framework.messages import Lease, Request
 from caveau.framework.params import Field, NoParams, Params
 from caveau.framework.routes import compile_template, delete, list_, patch, read, route, scan, update

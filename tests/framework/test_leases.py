@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import UnsupportedOperation
 from caveau.framework import Context, Engine, Intent, Lease, Request, recover, renew, revoke
-from caveau.framework.errors import UnsupportedOperation
 from caveau.framework.leases import LeaseKind
 
 

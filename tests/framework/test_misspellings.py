@@ -1,7 +1,7 @@
 """A misspelled field is rejected only if ignoring it would allow more than the client intends."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.harness import Server
 
 APPROLE, PKI = "auth/approle/role/web", "pki/roles/web"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import open_server
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import NO_FILES
 from caveau.server.mounts import plugins
 

@@ -4,7 +4,7 @@ import dataclasses
 from typing import Annotated, Any
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.params import Field, NoParams, Params
 from caveau.framework.wire import LIMITS, SECONDS
 from hypothesis import given, settings

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
 )
 from caveau.framework.server_files import NO_FILES, ServerFiles

@@ -7,9 +7,9 @@ from typing import Annotated
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
+from caveau.common.records import record_class
 from caveau.framework.params import Field, Params
-from caveau.framework.records import record_class
 from caveau.framework.settings import Settings
 from caveau.framework.wire import LINE, SECONDS
 

@@ -6,9 +6,9 @@ import json
 from typing import Annotated, Any
 
 import pytest
+from caveau.common.errors import StoredByNewer
+from caveau.common.records import record_class
 from caveau.framework import Field, Params
-from caveau.framework.errors import StoredByNewer
-from caveau.framework.records import record_class
 from caveau.framework.stored_record import from_stored, later_field, to_stored
 
 

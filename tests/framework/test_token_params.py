@@ -6,7 +6,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.token_params import TokenParams, TokenSettings
 
 

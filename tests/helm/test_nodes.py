@@ -35,7 +35,7 @@ ENTRY_POINT = """
 import runpy, sys
 from pathlib import Path
 from caveau.cli.main import main
-from caveau.framework.host import pod
+from caveau.common.host import pod
 from caveau.server.process import registration
 pod.SERVICE_ACCOUNT_DIRECTORY = Path(sys.argv.pop(1))
 registration._PROPAGATION_SECONDS = 60.0

@@ -51,7 +51,7 @@ PRIVILEGED = set(files(DECLARATION["boundary"]["privileged"]))
 SHARED = set(files(DECLARATION["boundary"]["shared"]))
 PRIVATE_ATTRIBUTES = set(DECLARATION["boundary"]["private_attributes"])
 PUBLIC_NAMES = set(DECLARATION["boundary"]["public_names"])
-TRUSTED = set(files(DECLARATION["boundary"]["trusted"])) - KERNEL
+TRUSTED = {path for path in files(DECLARATION["boundary"]["trusted"]) if not path.endswith("routes.py")} - KERNEL
 
 _ALSO_COVERED = _target(DECLARATION["coverage"])
 COVERED = KERNEL.difference(files(DECLARATION["coverage"]["pending"])).union(_ALSO_COVERED.modules)

@@ -6,9 +6,9 @@ from copy import deepcopy
 from math import inf
 
 import orjson
-from caveau.framework.errors import CaveauError
-from caveau.server.maintenance.snapshots.reader import open_snapshot
+from caveau.common.errors import CaveauError
 from caveau.server.process.parts import make_seal
+from caveau.server.snapshots.reader import open_snapshot
 
 SOON_SECONDS = 660
 """A seal's new key is noticed within ten minutes."""

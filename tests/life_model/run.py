@@ -12,9 +12,9 @@ from pathlib import Path
 from unittest.mock import patch
 
 import requests
-from caveau.framework.errors import CaveauError
-from caveau.server.maintenance.snapshots.target import LocalDirectory
-from caveau.tests.server.maintenance.snapshots.bucket import serving_bucket
+from caveau.common.errors import CaveauError
+from caveau.server.snapshots.target import LocalDirectory
+from caveau.tests.server.snapshots.bucket import serving_bucket
 from caveau.tests.support import released
 from caveau.tests.support.peers import caveau_server, free_port
 
@@ -23,7 +23,7 @@ from .node import verifying_in_this_process
 from .steps import DISTURBING, STEPS, ServerLostError
 from .world import World
 
-# The model and its bucket come from this commit, and all other modules from the release.
+# The model and its bucket come from 0.10.0, whose module paths also fit earlier releases. The rest is the release's.
 _IMPORT_MODEL = """
 import runpy, sys
 from importlib.util import module_from_spec, spec_from_file_location
@@ -45,8 +45,8 @@ def transit_server():
 
 
 def run_in_release(release, *arguments):
-    """Run this model's command line with the code of a release, and return its exit status."""
-    script = _IMPORT_MODEL.format(tests=str(Path(__file__).parents[1]))
+    """Run the model's command line with the code of a release up to 0.10.0, and return its exit status."""
+    script = _IMPORT_MODEL.format(tests=str(released.installed(released.V0_10) / "caveau/tests"))
     return subprocess.call([*released.python(released.installed(release)), "-P", "-c", script, *arguments])
 
 
@@ -67,7 +67,7 @@ class Run:
             self.world = world = World(Path(directory).resolve(), setup, bucket, transit_address)
             services.push_async_callback(world.node.shut_down)
             # Without root, a test cannot mount a disk.
-            target = "caveau.server.maintenance.snapshots.target.is_mount_point"
+            target = "caveau.server.snapshots.target.is_mount_point"
             stack.enter_context(patch(target, world.is_mount_point))
             stack.enter_context(patch.object(LocalDirectory, "put", world.hanging(LocalDirectory.put)))
             stack.enter_context(verifying_in_this_process())

@@ -8,8 +8,8 @@ import shutil
 from copy import deepcopy
 
 from caveau.cli.errors import CommandError
-from caveau.framework.errors import InvalidRequest
-from caveau.tests.server.maintenance.snapshots.snapshotting import in_chunks
+from caveau.common.errors import InvalidRequest
+from caveau.tests.server.snapshots.snapshotting import in_chunks
 
 from . import rules
 from .node import Node

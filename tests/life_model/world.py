@@ -10,9 +10,9 @@ from copy import deepcopy
 from dataclasses import asdict, dataclass, field
 
 import requests
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.server.seal.init import initialize
-from caveau.tests.server.maintenance.snapshots.bucket import KEY_ID, REGION, SECRET
+from caveau.tests.server.snapshots.bucket import KEY_ID, REGION, SECRET
 
 from .node import Node
 

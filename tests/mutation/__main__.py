@@ -1,6 +1,6 @@
 """Check that the tests notice mistakes in the lines that have changed since COMMIT, including uncommitted changes.
 
-A mutant is one small change to a function in server/, storage/, auth/, engines/ or agent/program/, such as a removed
+A mutant is one small change to a function in server/, storage/, auth/, engines/ or delivery/, such as a removed
 call or a condition that is always false. It is killed if a test fails or hangs, and survives otherwise. Add a test for
 each survivor that would harm a user. Survivors do not affect the exit status, because some change nothing that matters.
 
@@ -32,7 +32,7 @@ import pytest
 from caveau.tests.mutation.mutants import generate
 from caveau.tests.mutation.runner import Outcome, Runner, mirrored_tests
 
-_SOURCES = ("server/*.py", "storage/*.py", "auth/*.py", "engines/*.py", "agent/program/*.py")
+_SOURCES = ("server/*.py", "storage/*.py", "auth/*.py", "engines/*.py", "delivery/*.py")
 _TESTS = ":(glob)tests/**/test_*.py"
 
 

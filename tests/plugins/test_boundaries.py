@@ -6,7 +6,7 @@ import contextlib
 
 import pytest
 import pytest_asyncio
-from caveau.framework.errors import CaveauError, PermissionDenied, StoreError
+from caveau.common.errors import CaveauError, PermissionDenied, StoreError
 from caveau.plugins.engine import engine_factory
 from caveau.plugins.process import ProcessPool
 from caveau.server.mounts.mounts import MountEntry

@@ -10,7 +10,7 @@ from contextlib import suppress
 import orjson
 import pytest
 import pytest_asyncio
-from caveau.framework.errors import CaveauError, NotFound
+from caveau.common.errors import CaveauError, NotFound
 from caveau.plugins.engine import engine_factory
 from caveau.plugins.process import ProcessPool
 from caveau.plugins.proto.host import StorageGetReply

@@ -8,7 +8,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
 )
 from caveau.plugins import executable

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import psutil
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, StoreError
+from caveau.common.errors import CaveauError, InvalidRequest, StoreError
 from caveau.plugins import PluginSpec, executable, instance, process
 from caveau.plugins import engine as engines
 from caveau.plugins.engine import engine_factory
@@ -21,8 +21,8 @@ from caveau.plugins.errors import PluginNotStarted
 from caveau.plugins.process import PluginProcess, ProcessPool
 from caveau.plugins.storage import PluginStorage
 from caveau.server.access.leases.leases import Leases
-from caveau.server.maintenance.snapshots import hold
 from caveau.server.mounts.mounts import MountEntry
+from caveau.server.snapshots import hold
 from caveau.storage.inmem import InmemStore
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server, enable

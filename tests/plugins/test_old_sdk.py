@@ -6,7 +6,7 @@ from dataclasses import replace
 
 import pytest
 import pytest_asyncio
-from caveau.framework.errors import CaveauError, StoreError
+from caveau.common.errors import CaveauError, StoreError
 from caveau.plugins import PluginSpec
 from caveau.plugins.engine import engine_factory
 from caveau.plugins.errors import PluginNotStarted

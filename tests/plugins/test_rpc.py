@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.formats.protobuf import Message, field
 from caveau.plugins import http2, rpc
 from caveau.plugins.http2 import Connection

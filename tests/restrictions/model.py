@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.server.harness import Server
 
 ABSENT = object()

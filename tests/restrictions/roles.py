@@ -4,8 +4,8 @@ import ipaddress
 from dataclasses import replace
 from urllib.parse import urlsplit
 
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import CaveauError
+from caveau.common.clock import rfc3339
+from caveau.common.errors import CaveauError
 from caveau.tests.engines.pki.acme.client import AcmeResponse, Client
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 from caveau.auth.okta import login as okta_login
+from caveau.common.errors import InvalidRequest
 from caveau.framework.clients.http_client import HttpClient
-from caveau.framework.errors import InvalidRequest
 from caveau.server.mounts import plugins
 from caveau.tests.auth.directory import active_directory
 from caveau.tests.auth.test_aws import amazon  # noqa: F401

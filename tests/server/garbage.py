@@ -37,7 +37,7 @@ def collect_cycles(file: Path, pid: int) -> list[list[str]]:
 def main(file: str, *arguments: str) -> int:
     """Run the ``caveau`` command with the collector disabled, and write a cycle report on each SIGUSR1."""
     from caveau.cli.main import main
-    from caveau.framework.host import memory
+    from caveau.common.host import memory
 
     memory.tune_gc = lambda serves: None  # The real function would enable the collector.
     gc.disable()

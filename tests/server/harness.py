@@ -7,9 +7,9 @@ import itertools
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from caveau.common.clock import FakeClock
+from caveau.common.errors import PermissionDenied
 from caveau.framework import Response
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import PermissionDenied
 from caveau.framework.storage import Batch
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.clock.server_clock import ServerClock

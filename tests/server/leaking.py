@@ -7,7 +7,7 @@ from inspect import iscoroutinefunction
 from typing import Any
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.server.namespaces.intents import Intents
 from caveau.tests.server.harness import Server
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any
 
+from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, Field, Lease, Params, Request, Response, read, renew, revoke, update
-from caveau.framework.errors import InvalidRequest
 from caveau.server.mounts.mounts import MountConfig, MountEntry
 from caveau.server.namespaces.tenant import Tenant
 from caveau.tests.server.harness import Server, enable

@@ -7,7 +7,7 @@ import base64
 import stat
 from pathlib import Path
 
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core

@@ -11,7 +11,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.harness import Server
 
 TRANSIT = {"exportable": True, "allow_plaintext_backup": True}

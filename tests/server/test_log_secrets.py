@@ -6,8 +6,8 @@ import logging
 from dataclasses import replace
 
 import pytest
-from caveau.server.telemetry.logs import log_levels
-from caveau.server.telemetry.logs.log_levels import TRACE
+from caveau.common.logs import log_levels
+from caveau.common.logs.log_levels import TRACE
 from caveau.tests.server.overhttp import serving
 
 SECRETS = ("planted-value", "planted-password", "planted-query", "planted-broken", "planted-header")

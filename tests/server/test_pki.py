@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.tests.server.harness import Server
 from cryptography import x509
 

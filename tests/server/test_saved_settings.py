@@ -7,8 +7,8 @@ import pytest
 import requests
 from aiohttp import test_utils, web
 from caveau import testing
+from caveau.common.errors import PermissionDenied
 from caveau.framework import trials
-from caveau.framework.errors import PermissionDenied
 from caveau.framework.messages import Trial
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.conftest import CertificateAuthority

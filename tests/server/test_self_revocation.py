@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, StoreError
+from caveau.common.errors import InvalidRequest, PermissionDenied, StoreError
 from caveau.tests.server.harness import Server, SlowStore
 
 ALL = 'path "*" { capabilities = ["create", "read", "update", "delete", "list", "sudo"] }'

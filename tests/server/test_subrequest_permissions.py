@@ -21,11 +21,11 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.framework.formats.jsontext import dumps
-from caveau.server.maintenance.apply.api import ApiError
-from caveau.server.maintenance.apply.exporter import Exporter
-from caveau.server.maintenance.apply.internal_api import InternalApi
+from caveau.server.apply.api import ApiError
+from caveau.server.apply.exporter import Exporter
+from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
 pytestmark = pytest.mark.heavy

@@ -7,7 +7,7 @@ import random
 import re
 
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.framework.toolkit.kv_backend import noop_handler
 from caveau.server.access.requests.request import ParentRequest
 from caveau.server.mounts import plugins

@@ -6,7 +6,7 @@ import time
 from collections.abc import Callable
 from contextvars import ContextVar
 
-from caveau.framework.clock import Clock
+from caveau.common.clock import Clock
 from caveau.lab.simulation.loop import Process
 
 current_machine: ContextVar[Machine | None] = ContextVar("machine", default=None)

@@ -21,8 +21,8 @@ from itertools import count
 from types import SimpleNamespace
 
 import pytest
+from caveau.common.clock import SystemClock
 from caveau.framework.clients.http_client import HttpClient
-from caveau.framework.clock import SystemClock
 from caveau.lab.simulation.hosts import SYNC_SECONDS
 from caveau.lab.simulation.loop import SimulatedLoop
 from caveau.lab.simulation.worker import SimulatedWorker, Stopwatch

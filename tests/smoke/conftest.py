@@ -11,7 +11,7 @@ from pathlib import Path
 from unittest.mock import patch
 
 import pytest
-from caveau.framework.host.install_command import declared_requirements
+from caveau.common.host.install_command import declared_requirements
 from caveau.tests.support.containers import ROOT
 from caveau.tests.support.docker import docker_daemon
 

@@ -9,7 +9,7 @@ import asyncio
 import random
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.framework.storage import ListsKeys, Physical
 from caveau.storage import prefix_deletion, walk
 from caveau.storage.store import Store

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable
 
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.framework.storage import Batch
 from caveau.storage.inmem import InmemStore
 

@@ -6,7 +6,7 @@ import asyncio
 import random
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown, Sealed, StoreError
+from caveau.common.errors import OutcomeUnknown, Sealed, StoreError
 from caveau.storage.barrier import (
     KEYRING,
     ROOT,

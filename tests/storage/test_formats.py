@@ -16,8 +16,8 @@ from caveau.server.process.parts import make_store
 from caveau.storage.raft.interface import Server as Member
 from caveau.storage.raft.repair import force
 from caveau.tests.server.harness import Server
-from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore
 from caveau.tests.server.overhttp import serving
+from caveau.tests.server.snapshots.snapshotting import on_disk, restore
 from caveau.tests.support.postgresql import Cluster
 
 from .formats.content import KINDS, Client

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.barrier import Barrier, CorruptEntry
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store

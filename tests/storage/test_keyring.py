@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.keyring import MAX_OPERATIONS, Keyring, RotationConfig, Term
 from hypothesis import given
 from hypothesis import strategies as st

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.pgp import PgpKey, check_cost, parse_keys
 from caveau.tests.support.tools import require
 from pysequoia import Tsk

@@ -10,7 +10,7 @@ from typing import Any
 
 import caveau
 import pytest
-from caveau.framework.errors import InvalidRequest, OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
+from caveau.common.errors import InvalidRequest, OutcomeUnknown, StoreError, StoreInUse, StoreUnreachable
 from caveau.storage.postgresql import store as store_module
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.store import Store

@@ -1,4 +1,4 @@
-"""The scrub's use of memory. ``tests/server/maintenance/integrity/`` tests what it finds."""
+"""The scrub's use of memory. ``tests/server/repair/`` tests what it finds."""
 
 from __future__ import annotations
 

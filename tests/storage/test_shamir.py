@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.shamir import _invert, _scale, combine, split
 from hypothesis import given
 from hypothesis import strategies as st

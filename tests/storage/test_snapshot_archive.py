@@ -5,7 +5,7 @@ from __future__ import annotations
 import tarfile
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.snapshots.archive import unpack
 
 

@@ -10,7 +10,7 @@ from unittest.mock import MagicMock
 
 import orjson
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.snapshots import verification
 
 pytestmark = pytest.mark.heavy

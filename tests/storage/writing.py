@@ -7,7 +7,7 @@ import os
 from contextlib import suppress
 from pathlib import Path
 
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.framework.storage import Physical
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.store import RaftStore

@@ -6,7 +6,9 @@ import ast
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
-PACKAGES = "auth", "clouds", "engines", "framework", "plugins", "server", "storage"
+PACKAGES = (
+    "auth", "clouds", "engines", "framework", "plugins", "server", "storage", "common",
+)  # fmt: skip
 _STARTERS = "create_task", "ensure_future", "spawn", "start_task", "Thread"
 
 

@@ -19,7 +19,7 @@ from subprocess import TimeoutExpired
 from types import ModuleType, SimpleNamespace
 from unittest.mock import patch
 
-_STARTING_HELPERS = "caveau.storage.snapshots.verification", "caveau.server.process.notifications.delivery"
+_STARTING_HELPERS = "caveau.storage.snapshots.verification", "caveau.server.notifications.delivery"
 _FORK_CONTEXT = get_context("forkserver")
 _FORK_CONTEXT.set_forkserver_preload([
     __name__, "caveau.tests.support.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
@@ -28,8 +28,8 @@ _FORK_CONTEXT.set_forkserver_preload([
     "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
     "caveau.server.cluster.store", "caveau.server.core",
     "caveau.server.process.edge.access_log", "caveau.server.process.edge.edge",
-    "caveau.server.http.listeners", "caveau.server.process.migration", "caveau.server.process.process",
-    "caveau.server.process.dev_server",
+    "caveau.server.http.listeners", "caveau.server.offline.migrate", "caveau.server.process.process",
+    "caveau.server.process.dev.server",
     "caveau.server.sys.usage", "caveau.server.unsealed",
     "caveau.server.process.workers.pool", "caveau.server.process.workers.worker",
     "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",

@@ -29,7 +29,7 @@ from typing import NoReturn
 from caveau.tests.support.forked import forked
 
 _CLI = "caveau.cli.main"
-_MODULES = (_CLI, "caveau.storage.snapshots.verification", "caveau.server.process.notifications.sender")
+_MODULES = (_CLI, "caveau.storage.snapshots.verification", "caveau.server.notifications.sender")
 _OWN_PROCESS_COMMANDS = "agent|lab|link-vault|proxy|run|server|setup|ssh"  # Their process or executable matters.
 
 

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from caveau.server.telemetry.logs import log_levels
+from caveau.common.logs import log_levels
 
 
 @contextmanager

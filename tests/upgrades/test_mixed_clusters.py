@@ -3,7 +3,7 @@
 import pytest
 from caveau.tests.server.cluster import test_old_shares as rekeys
 from caveau.tests.server.cluster import test_waiting_writes as writes
-from caveau.tests.server.maintenance.snapshots import test_recorded_snapshots as snapshots
+from caveau.tests.server.snapshots import test_recorded_snapshots as snapshots
 from caveau.tests.support.released import NEWEST, command
 
 pytestmark = pytest.mark.long

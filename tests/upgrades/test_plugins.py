@@ -7,10 +7,10 @@ from pathlib import Path
 
 import orjson
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, Refused, open_server
 from caveau.engines.database.servers.blocking import BlockingServer
 from caveau.engines.database.servers.root_user import RootSettings
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import NO_FILES
 from caveau.server.config import ServerConfig
 from caveau.server.config.model import SealConfig, StorageConfig

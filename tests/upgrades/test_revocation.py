@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.tests.server.identity.test_revoking_all_sessions import move_alias
+from caveau.tests.server.identity.credentials.test_revoking_all_sessions import move_alias
 from caveau.tests.support.installation import Installation
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.released import NEWEST, V0_4, command, parameter

@@ -7,7 +7,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from caveau.tests.agent.sync.conftest import host as host
+from caveau.tests.delivery.sync.conftest import host as host
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.released import V0_7, command
 

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from .azure import Azure
 from .base import ProviderHandler
 from .delimited_groups import IbmIsam, SecureAuth

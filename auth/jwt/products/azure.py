@@ -11,9 +11,9 @@ import orjson
 
 from ....clouds.azure.identity import client_assertion
 from ....clouds.server_credentials import check_recipients
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
 from ....framework import Field
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
 from ....framework.server_files import ServerFiles
 from ..claims import Claims, omits_groups
 from .base import IssuerConfig, ProviderHandler, RoleClaims, Settings, with_groups

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Annotated, Any, ClassVar, Protocol
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest, ServiceFailed
 from ....framework import Field, Params
 from ....framework.clients.http_client import HttpClient, Response, TransportError
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest, ServiceFailed
 from ....framework.formats.jsontext import parse_object
 from ....framework.messages import NOTHING
 from ....framework.server_files import ServerFiles

@@ -9,9 +9,9 @@ from dataclasses import field
 from typing import Annotated, Any
 from urllib.parse import quote, urlencode
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
 from ....framework import Field
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
 from ....framework.formats.web_tokens import sign_token
 from ....framework.server_files import ServerFiles, unusable_file_error
 from ..claims import Claims, get_user

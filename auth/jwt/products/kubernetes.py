@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from ....common.host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from ....framework.clients.http_client import HttpClient, Response, TransportError
-from ....framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, may_send_pod_token, pod_file
 from .base import ACCEPTED_MEDIA_TYPES, ProviderHandler
 
 

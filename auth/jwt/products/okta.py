@@ -6,10 +6,10 @@ from collections.abc import Callable, Mapping
 from typing import Annotated, Any
 from urllib.parse import urlsplit
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
+from ....common.formats.regex import Regex, RegexError, compile_legacy
 from ....framework import Field
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
-from ....framework.formats.regex import Regex, RegexError, compile_legacy
 from ....framework.server_files import ServerFiles
 from ....framework.wire import LINE
 from ...okta.api import ApiError, CredentialsRejected

@@ -13,10 +13,10 @@ from functools import cache
 from importlib.metadata import entry_points
 from typing import Any, ClassVar
 
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework import Params
-from ....framework.errors import InvalidRequest
 from ....framework.overrides import reject_skipped_overrides
-from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
 from ... import accounts
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import re
 
+from ....common.errors import InvalidRequest
 from ....framework import Params
-from ....framework.errors import InvalidRequest
 
 
 def check_address(settings: Params, *required: str) -> None:

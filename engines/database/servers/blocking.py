@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import ClassVar, TypeVar
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused, UrlServer
 from .root_user import RootSettings, RootUser, change_password
 

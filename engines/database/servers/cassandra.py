@@ -13,9 +13,9 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, TypeVar
 
+from ....common.errors import InvalidRequest
+from ....common.host.optional_packages import extra
 from ....framework import Field
-from ....framework.errors import InvalidRequest
-from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import SECONDS
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, DatabaseServer, Refused

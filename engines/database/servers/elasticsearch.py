@@ -11,10 +11,10 @@ from urllib.parse import quote, urlsplit
 
 import orjson
 
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework import Field, Params
 from ....framework.clients.retries import Retries
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles, unusable_file_error
 from ...client_tls import tls_context
 from . import Credential, DatabaseFailed, DatabaseServer, Refused

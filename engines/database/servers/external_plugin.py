@@ -11,9 +11,9 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from typing import Any
 
+from ....common.errors import CaveauError, InvalidRequest
 from ....framework import Params
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.formats.protobuf import Timestamp
 from ....plugins import PluginSpec
 from ....plugins.errors import PluginFailed

@@ -7,9 +7,9 @@ from collections.abc import Mapping
 from ssl import SSLContext
 from typing import Any
 
+from ....common.errors import InvalidRequest
 from ....framework.clients.http_client import DEFAULT_TIMEOUT_SECONDS, HttpClient, TransportError
 from ....framework.clients.retries import Retries
-from ....framework.errors import InvalidRequest
 from ....framework.formats.jsontext import loads
 from . import DatabaseFailed, Refused
 

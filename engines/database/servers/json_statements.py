@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Sequence
 from typing import Any
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text, strip_file_text
 from ....framework.formats.jsontext import loads
 

@@ -10,11 +10,11 @@ from collections.abc import Mapping, Sequence
 from typing import Annotated, Any
 from urllib.parse import quote, unquote, unquote_plus, urlsplit
 
+from ....common.errors import InvalidRequest
+from ....common.host.optional_packages import extra
+from ....common.trust import key_file
 from ....framework import Field, Params
-from ....framework.errors import InvalidRequest
-from ....framework.host.optional_packages import extra
 from ....framework.server_files import NO_FILES, ServerFiles
-from ....framework.tls.trust import key_file
 from . import Credential, DatabaseFailed, Refused, UrlServer
 from .json_statements import parse_json_statement
 from .root_user import Password, RootUser

@@ -15,8 +15,8 @@ from urllib.parse import parse_qsl
 
 import pymysql
 
+from ....common.errors import InvalidRequest
 from ....framework import Field
-from ....framework.errors import InvalidRequest
 from ....framework.messages import Advice
 from ....framework.server_files import NO_FILES, ServerFiles
 from ....framework.wire import parse_duration

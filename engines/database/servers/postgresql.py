@@ -13,11 +13,11 @@ from typing import Annotated, Any
 
 import asyncpg
 
+from ....common.errors import InvalidRequest
+from ....common.trust import read_certificates
 from ....framework import Field
 from ....framework.clients.postgresql_url import NO_HOST, VERIFIED, Connection, Url, is_login_rejected
-from ....framework.errors import InvalidRequest
 from ....framework.server_files import NO_FILES, ServerFiles
-from ....framework.tls.trust import read_certificates
 from ....framework.wire import parse_duration
 from ...client_tls import load_client_certificate, tls_context
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused, UrlServer

@@ -11,8 +11,8 @@ import contextlib
 import logging
 from collections.abc import Awaitable, Callable, Sequence
 
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from . import DatabaseFailed, Refused
 from .statements import fill_placeholders, sql_quote
 

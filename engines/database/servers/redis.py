@@ -15,8 +15,8 @@ from redis.backoff import NoBackoff
 from redis.exceptions import AuthenticationError, InvalidResponse, NoPermissionError, RedisError, ResponseError
 from redis.exceptions import ConnectionError as ConnectionFailed
 
+from ....common.errors import InvalidRequest
 from ....framework import Field, Params
-from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import strip_file_text
 from ....framework.formats.jsontext import loads
 from ....framework.server_files import NO_FILES, ServerFiles

@@ -9,11 +9,11 @@ import threading
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any
 
+from ....common.backoff import Backoff
+from ....common.errors import InvalidRequest
+from ....common.host.optional_packages import extra
+from ....common.records import record_class
 from ....framework import Field
-from ....framework.backoff import Backoff
-from ....framework.errors import InvalidRequest
-from ....framework.host.optional_packages import extra
-from ....framework.records import record_class
 from ....framework.server_files import NO_FILES, ServerFiles
 from . import NO_CREDENTIAL, Credential, DatabaseFailed, Refused
 from .blocking import BlockingServer

@@ -10,8 +10,8 @@ import re
 from collections.abc import Mapping
 from urllib.parse import parse_qsl, unquote, urlsplit
 
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework.wire import is_port
 
 _FORMAT_ERROR = "connection_url must have the form sqlserver://{{username}}:{{password}}@HOST:1433?database=NAME"

@@ -11,10 +11,10 @@ import re
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework.formats.base64text import decode_text, strip_file_text
 from ....framework.formats.jsontext import loads
-from ....framework.records import record_class
 from . import NO_CREDENTIAL, Credential
 
 _COMMON = r"""/\*.*?\*/ | '(?:[^']|'')*' | "(?:[^"]|"")*" | \{\{\s*\w+\s*\}\}"""

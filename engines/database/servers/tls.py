@@ -5,10 +5,10 @@ from __future__ import annotations
 from ssl import SSLContext
 from typing import Annotated
 
+from ....common.errors import InvalidRequest
+from ....common.trust import certificates_in
 from ....framework import Field, Params
-from ....framework.errors import InvalidRequest
 from ....framework.formats.jsontext import loads
-from ....framework.tls.trust import certificates_in
 from ...client_tls import tls_context
 
 

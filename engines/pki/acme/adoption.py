@@ -7,8 +7,8 @@ from typing import Any
 
 import orjson
 
+from ....common.clock import parse_rfc3339, utc_rfc3339
 from ....framework.adoption import NewMount, OldMount, skip_on_error
-from ....framework.clock import parse_rfc3339, utc_rfc3339
 from ....framework.formats.base64text import decode
 from ....framework.storage import View
 from ....framework.stored_record import to_stored

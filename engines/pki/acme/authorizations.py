@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from ....framework.clock import rfc3339
+from ....common.clock import rfc3339
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from .exchange import Directory, SignedParams, SignedRequest, not_found_problem, signed_route

@@ -6,12 +6,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
-from ....framework.errors import InvalidRequest
-from ....framework.formats.cidr import check_cidrs
+from ....common.errors import InvalidRequest
+from ....common.formats.cidr import check_cidrs
+from ....common.records import record_class
 from ....framework.leniency import vault_would_reject
 from ....framework.messages import Advice, Request, Response, Trial
 from ....framework.params import Field, NoParams, Params
-from ....framework.records import record_class
 from ....framework.routes import read, update
 from ....framework.settings import Settings
 from ....framework.storage import ReadView

@@ -5,8 +5,8 @@ from __future__ import annotations
 import secrets
 from typing import Annotated, Any
 
-from ....framework.clock import rfc3339
-from ....framework.errors import existing
+from ....common.clock import rfc3339
+from ....common.errors import existing
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.messages import Request, Response
 from ....framework.params import Field, PageParams, Params

@@ -6,12 +6,12 @@ import functools
 from collections.abc import Awaitable, Callable
 from typing import Annotated, Any, Final, TypeVar
 
+from ....common.errors import CaveauError, InvalidRequest
+from ....common.records import record_class
 from ....framework.engine import Context
-from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response
 from ....framework.params import Field, Params
-from ....framework.records import record_class
 from ....framework.routes import head, read, update
 from ....framework.storage import View
 from ..role_fields import ALLOW_ALL, RoleFields
@@ -148,7 +148,8 @@ class AcmeBase(ConfigRoutes):
             return None
         problem = RateLimitExceeded(str(error))
         problem.set_response({})
-        return problem.response
+        response: Response = problem.response
+        return response
 
     async def _resolve_directory(self, req: Request, p: DirectoryParams, settings: AcmeSettings) -> Directory:
         """Resolve the directory, role and issuer from the request path. Raises Problem if they are missing or not

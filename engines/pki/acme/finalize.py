@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ..csr_parser import SigningRequest

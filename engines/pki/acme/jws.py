@@ -11,10 +11,10 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.rsa import RSAPublicKey
 from pybase64 import urlsafe_b64decode
 
+from ....common.records import record_class
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.formats.jsontext import dumps, loads
 from ....framework.formats.web_tokens import Jws, key_from_jwk
-from ....framework.records import record_class
 from .problems import BadPublicKey, BadSignatureAlgorithm, Problem, TooLarge, Unauthorized
 
 _ALGORITHMS = {

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Annotated, Any
 
-from ....framework.clock import rfc3339
-from ....framework.errors import InvalidRequest, NotFound, existing
+from ....common.clock import rfc3339
+from ....common.errors import InvalidRequest, NotFound, existing
 from ....framework.messages import Request
 from ....framework.params import Field, PageParams, Params
 from ....framework.routes import list_, read, update

@@ -10,8 +10,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from ....framework.errors import InvalidRequest, Unavailable
-from ....framework.formats.cidr import address_in
+from ....common.errors import InvalidRequest, Unavailable
+from ....common.formats.cidr import address_in
 from ....framework.wire import is_port
 from .problems import ConnectionFailed, DnsFailed
 

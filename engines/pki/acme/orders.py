@@ -8,8 +8,8 @@ import re
 import sys
 from typing import Annotated, Any
 
-from ....framework.clock import rfc3339
-from ....framework.errors import InvalidRequest
+from ....common.clock import rfc3339
+from ....common.errors import InvalidRequest
 from ....framework.messages import Response
 from ....framework.params import Field, Params
 from ....framework.storage import ReadView, View

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, ClassVar
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.formats.jsontext import dumps
 from ....framework.messages import Response
 

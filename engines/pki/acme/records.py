@@ -16,7 +16,7 @@ from typing import Any, Self
 
 import orjson
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import from_stored, later_field, to_stored
 

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from cryptography import x509
 
-from ....framework.clock import rfc3339
+from ....common.clock import rfc3339
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.formats.jsontext import dumps
 from ....framework.messages import Request, Response

@@ -6,10 +6,10 @@ import asyncio
 import logging
 from functools import partial
 
-from ....framework.backoff import Backoff
-from ....framework.clock import rfc3339
+from ....common.backoff import Backoff
+from ....common.clock import rfc3339
+from ....common.errors import CaveauError
 from ....framework.engine import Context
-from ....framework.errors import CaveauError
 from ....framework.storage import View
 from .challenges import VALIDATORS
 from .exchange import AcmeBase

@@ -8,7 +8,7 @@ from typing import Annotated, Any
 import orjson
 from cryptography import x509
 
-from ....framework.errors import InvalidRequest, existing
+from ....common.errors import InvalidRequest, existing
 from ....framework.listing import list_response
 from ....framework.messages import Lease, Request, Response
 from ....framework.params import Field, PageParams, Params

@@ -10,7 +10,7 @@ from urllib.parse import quote
 
 from cryptography import x509
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from .. import certificate_builder, subject, x509_extensions
 from ..names import Names, alternative_names, is_oid, parse_ip_sans, validate_uris
 from ..x509_extensions import Extensions

@@ -15,9 +15,9 @@ from functools import lru_cache
 from typing import Annotated
 from urllib.parse import urlsplit
 
-from ...errors import InvalidRequest
+from ....common.errors import InvalidRequest
+from ....common.trust import client_context, load_certificate_chain
 from ...params import Field
-from ...tls.trust import client_context, load_certificate_chain
 from ...wire import LINE, SECONDS
 
 DEFAULT_URL = "ldap://127.0.0.1"

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from importlib import import_module
 from typing import TYPE_CHECKING, NamedTuple
 
-from ...errors import Unavailable
+from ....common.errors import Unavailable
 from ...messages import Trial
 from .settings import DirectorySettings
 from .threads import DirectoryThreads

@@ -23,11 +23,11 @@ from typing import Annotated, Any, ClassVar
 import msgpack
 import orjson
 
+from ....common.errors import InvalidRequest
+from ....common.host.optional_packages import extra
+from ....common.records import record_class
 from ...engine import Context, Engine
-from ...errors import InvalidRequest
-from ...host.optional_packages import extra
 from ...params import Field, Params
-from ...records import record_class
 from ...storage import ReadView
 from ...wire import MAP
 

@@ -204,8 +204,9 @@ _REPLACEMENT_ESCAPE = re.compile(r"(?s)\\(?:[0-3][0-7]{2}|(?P<number>[1-9][0-9]|
 
 @lru_cache(1)
 def _regex_module() -> Any:
-    """Load ``framework/formats/regex.py`` by its file name, because a normal import would load the framework."""
-    spec = importlib.util.spec_from_file_location("caveau_regex", Path(__file__).parents[2] / "formats/regex.py")
+    """Load ``common/formats/regex.py`` by its file name, because a normal import would load the framework."""
+    path = Path(__file__).parents[3] / "common/formats/regex.py"
+    spec = importlib.util.spec_from_file_location("caveau_regex", path)
     assert spec is not None
     assert spec.loader is not None
     module = importlib.util.module_from_spec(spec)

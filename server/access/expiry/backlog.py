@@ -13,8 +13,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Sequence
 
+from ....common.errors import Sealed, StorageDamaged, StoreError
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import Sealed, StorageDamaged, StoreError
 from ....storage.store import MAX_ATTEMPTS, Store, Transaction
 from .expiry_index import DueEntry, ExpiryHandler
 

@@ -12,11 +12,11 @@ from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
+from ....common.errors import Sealed, StorageDamaged, StoreError, Unavailable
 from ....framework import problems
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.errors import Sealed, StorageDamaged, StoreError, Unavailable
 from ....framework.storage import View
 from ....storage.store import Store, Transaction
 from .backlog import Backlog

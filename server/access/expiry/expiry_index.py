@@ -15,8 +15,8 @@ import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 
-from ....framework.clock import Clock
-from ....framework.records import record_class
+from ....common.clock import Clock
+from ....common.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction

@@ -13,9 +13,9 @@ from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Hashable
 from dataclasses import field
 
+from ....common.errors import StoreError
+from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import StoreError
-from ....framework.records import record_class
 from ....framework.storage import View
 from ....storage.store import Store
 from ....storage.transaction import on_commit

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import field
 
 from ....common.durations import format_compact
-from ....framework.records import record_class
+from ....common.records import record_class
 from ....framework.toolkit.limits import min_limit
 
 

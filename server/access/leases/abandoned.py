@@ -13,8 +13,8 @@ from typing import Any
 
 import orjson
 
+from ....common.errors import CaveauError, InvalidRequest
 from ....framework.batches import in_batches
-from ....framework.errors import CaveauError, InvalidRequest
 from ....framework.problems import AdvanceNotice
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store

@@ -6,11 +6,11 @@ from collections.abc import Mapping
 from dataclasses import field
 from typing import Any
 
+from ....common.backoff import Backoff
+from ....common.clock import rfc3339
+from ....common.errors import CorruptEntry
+from ....common.records import record_class
 from ....framework import Lease
-from ....framework.backoff import Backoff
-from ....framework.clock import rfc3339
-from ....framework.errors import CorruptEntry
-from ....framework.records import record_class
 from ....framework.stored_record import StoredRecord, later_field
 from ..expiry.ttl import Lifetime, calculate_ttl
 

@@ -15,12 +15,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, NamedTuple
 
+from ....common.clock import Clock
+from ....common.errors import CaveauError, DamagedEntry, InvalidRequest
+from ....common.records import record_class
 from ....framework import Lease, Request, Response
-from ....framework.clock import Clock
-from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest
 from ....framework.listing import list_recursive
 from ....framework.problems import Job
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.prefix import PrefixView

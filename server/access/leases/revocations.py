@@ -16,12 +16,12 @@ from functools import partial
 from time import perf_counter
 from typing import Any
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
+from ....common.errors import CaveauError, Conflict, DamagedEntry, InvalidRequest, Sealed, StoreError, Unavailable
+from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import NamedLocks
-from ....framework.errors import CaveauError, Conflict, DamagedEntry, InvalidRequest, Sealed, StoreError, Unavailable
 from ....framework.metrics import Timing
-from ....framework.records import record_class
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import IntactView, is_stored
 from ....storage.store import MAX_ATTEMPTS as RERUNS

@@ -16,9 +16,9 @@ from functools import partial
 
 import orjson
 
-from ....framework.clock import Clock, Moment
-from ....framework.errors import PermissionDenied, StoreError, Unavailable
-from ....framework.records import record_class
+from ....common.clock import Clock, Moment
+from ....common.errors import PermissionDenied, StoreError, Unavailable
+from ....common.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store

@@ -8,12 +8,12 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from typing import Any
 
+from ....common.clock import Clock
+from ....common.errors import InvalidCredentials, InvalidRequest, MultipleErrors
+from ....common.records import record_class
 from ....framework import Auth, Params, Request, Response
 from ....framework.accounts import AssignsPolicies
-from ....framework.clock import Clock
-from ....framework.errors import InvalidCredentials, InvalidRequest, MultipleErrors
 from ....framework.metrics import Counter, Metrics
-from ....framework.records import record_class
 from ....framework.toolkit.hosted import HostedEngine
 from ....framework.toolkit.limits import min_limit
 from ....storage.prefix import PrefixView

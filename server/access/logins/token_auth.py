@@ -7,10 +7,10 @@ from functools import partial
 from time import perf_counter
 from typing import Annotated, Any
 
+from ....common.clock import rfc3339
+from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
+from ....common.formats.cidr import format_cidrs
 from ....framework import Field, NoParams, Params, Response, list_, read, update
-from ....framework.clock import rfc3339
-from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied, existing
-from ....framework.formats.cidr import format_cidrs
 from ....framework.leniency import vault_would_reject
 from ....framework.messages import tidying
 from ....framework.metrics import Metrics

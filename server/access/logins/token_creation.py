@@ -8,8 +8,8 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, NamedTuple, TypeAlias
 
+from ....common.errors import InvalidRequest, PermissionDenied
 from ....framework import Field, Params, Response, update
-from ....framework.errors import InvalidRequest, PermissionDenied
 from ....framework.leniency import vault_would_reject
 from ....framework.toolkit.limits import min_limit
 from ....framework.wire import DURATION_TEXT, PAIRS, STRINGS, parse_duration, whole_seconds

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ....framework.errors import MultipleErrors, PermissionDenied
+from ....common.errors import MultipleErrors, PermissionDenied
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, existing
+from ....common.formats.cidr import check_cidrs, format_cidrs
+from ....common.formats.globs import matches as fits
+from ....common.records import record_class
 from ....framework import Engine, Field, NoParams, Params, Response, delete, list_, read, update
-from ....framework.errors import InvalidRequest, existing
-from ....framework.formats.cidr import check_cidrs, format_cidrs
-from ....framework.formats.globs import matches as fits
 from ....framework.leniency import vault_would_reject
-from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.toolkit.folder import Folder
 from ....framework.vault_types import empty_item_problem, empty_problem

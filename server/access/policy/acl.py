@@ -6,10 +6,10 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from ....framework.formats.globs import matches
+from ....common.formats.globs import matches
+from ....common.records import record_class
 from ....framework.params import NoParams, Params
 from ....framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
-from ....framework.records import record_class
 from ....framework.routes import Route
 from ...mounts.path_names import PathName
 from .merged_rule import Decision, MergedRule, intern_merged_rule

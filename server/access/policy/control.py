@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ....framework.formats.hcl import Block, HclError, Item, Value
+from ....common.formats.hcl import Block, HclError, Item, Value
 from ....framework.wire import parse_bool, parse_duration
 
 _GROUP_KEYS = frozenset({"ttl", "factor"})

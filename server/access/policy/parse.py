@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Final, TypeAlias
 
-from ....framework.errors import InvalidRequest
-from ....framework.formats import hcl
-from ....framework.formats.hcl import Block, HclError, Item
+from ....common.errors import InvalidRequest
+from ....common.formats import hcl
+from ....common.formats.hcl import Block, HclError, Item
 from ....framework.wire import parse_duration, parse_moment, whole_seconds
 from .control import Factor, parse_control_groups
 from .templating import check_filter_path, check_template

@@ -13,9 +13,9 @@ import secrets
 
 import orjson
 
-from ....framework.errors import MultipleErrors, NotFound
-from ....framework.formats.hcl import Block, HclError, parse
-from ....framework.records import record_class
+from ....common.errors import MultipleErrors, NotFound
+from ....common.formats.hcl import Block, HclError, parse
+from ....common.records import record_class
 from ....framework.storage import ReadView, View
 
 MIN_LENGTH, MAX_LENGTH = 4, 100

@@ -14,7 +14,7 @@ from itertools import islice
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
-from ....framework.records import record_class
+from ....common.records import record_class
 
 T = TypeVar("T")
 _Rank = tuple[int, bool, int, int, bytes]

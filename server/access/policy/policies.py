@@ -11,8 +11,8 @@ from typing import Any
 
 import orjson
 
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
 from ....framework.memo import Memo
 from ....framework.metrics import Timing
 from ....framework.recent_cache import IDLE_SECONDS, SHORT_IDLE_SECONDS, RecentCache

@@ -10,7 +10,7 @@ import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
-from ....framework.errors import PermissionDenied
+from ....common.errors import PermissionDenied
 
 if TYPE_CHECKING:
     from .subject import Named, Subject

@@ -13,11 +13,11 @@ from collections.abc import Awaitable, Callable, Collection, Mapping
 from dataclasses import field, fields, replace
 from typing import Any, NamedTuple, Self
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied
+from ....common.records import record_class
 from ....framework import Response, View
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
 from ....framework.formats import jsontext
-from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import Namespace, token_cubbyhole_prefix

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+from ....common.clock import rfc3339
 from ....framework import Response
-from ....framework.clock import rfc3339
 from ....framework.stored_record import stored_fields
 
 

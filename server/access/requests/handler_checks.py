@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ....framework.errors import PermissionDenied
+from ....common.errors import PermissionDenied
 from ...mounts.canonical import resolve_by_route
 from ..policy.paths import specificity
 from .control_group import NeedsApproval

@@ -6,8 +6,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final
 
+from ....common.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
 from ....framework import View
-from ....framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
 from ....storage.transaction import on_commit, unsettled_names
 from ...mounts.layout import NAMESPACES, ROOT, Namespace, path_conflict_key, stored_namespaces
 from ..tokens.entry import TokenEntry

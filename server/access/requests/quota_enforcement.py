@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 
+from ....common.clock import Clock
+from ....common.errors import CaveauError, MultipleErrors, RateLimited
+from ....common.records import record_class
 from ....framework import Request
-from ....framework.clock import Clock
-from ....framework.errors import CaveauError, MultipleErrors, RateLimited
-from ....framework.records import record_class
 from ....storage.prefix import PrefixView
 from ....storage.store import Store
 from ...mounts.canonical import ResolvedPath

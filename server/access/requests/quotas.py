@@ -17,9 +17,9 @@ from typing import Annotated, ClassVar, Final, Generic, TypeVar
 
 import orjson
 
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework import Field, View
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord, later_field

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, TypeVar
 
+from ....common.errors import PermissionDenied, PreconditionFailed
 from ....framework import Request, Response, View
-from ....framework.errors import PermissionDenied, PreconditionFailed
 from ....framework.messages import Handler, Trial
 from ....framework.trials import wants_advice
 from ....storage.transaction import on_commit

@@ -9,10 +9,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....framework import View
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import StoredRecord
 from ...mounts.layout import ROOT_NAMESPACE_ID, Namespace

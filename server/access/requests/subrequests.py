@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from functools import partial
 from typing import Any, Final
 
+from ....common.errors import PermissionDenied
 from ....framework import Request, Response
-from ....framework.errors import PermissionDenied
 from ....framework.messages import NOTHING, Caller, Handler
 from ....storage.restricted import RestrictedView
 from ...mounts.canonical import path_problem, resolve_by_route

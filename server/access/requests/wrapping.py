@@ -14,12 +14,12 @@ from typing import Any
 
 import orjson
 
+from ....common.clock import Clock
+from ....common.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
+from ....common.records import record_class
 from ....framework import Response, View
-from ....framework.clock import Clock
-from ....framework.errors import CaveauError, InvalidRequest, MultipleErrors, PermissionDenied
 from ....framework.formats import jsontext
 from ....framework.messages import WrapInfo
-from ....framework.records import record_class
 from ....framework.storage import ReadView
 from ....framework.stored_record import from_stored, later_field, stored_fields
 from ....framework.wire import parse_token

@@ -15,9 +15,9 @@ from functools import partial
 
 import orjson
 
+from ....common.records import record_class
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import IntactView, get_intact, is_stored
 from ....storage.health import StorageHealth

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 import orjson
 
-from ....framework.formats.cidr import address_in
+from ....common.formats.cidr import address_in
 from ....framework.messages import NOTHING
 
 ACCOUNT = "account?"

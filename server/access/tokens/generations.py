@@ -20,10 +20,10 @@ from typing import Final, Self
 
 import orjson
 
-from ....framework.errors import DamagedEntry
+from ....common.errors import DamagedEntry
+from ....common.records import record_class
 from ....framework.memo import Memo
 from ....framework.recent_cache import SHORT_IDLE_SECONDS
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, from_stored, later_field, tuples
 from ...mounts.layout import ROOT, Namespace

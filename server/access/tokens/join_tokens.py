@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 import orjson
 
-from ....framework.errors import DamagedEntry
+from ....common.errors import DamagedEntry
 from ....framework.storage import View
 from ....framework.toolkit.intact_reads import is_stored
 

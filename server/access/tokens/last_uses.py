@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
 from ....framework.storage import View
 from ...mounts.layout import token_namespace_prefix
 from ..expiry.expiry_index import ExpiryIndex

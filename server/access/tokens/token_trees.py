@@ -15,11 +15,11 @@ from dataclasses import field
 from time import perf_counter
 from typing import Protocol
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
+from ....common.errors import Sealed
+from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import Sealed
 from ....framework.metrics import Timing
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import MAX_ATTEMPTS, Store, Transaction

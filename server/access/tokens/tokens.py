@@ -19,9 +19,9 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from functools import lru_cache
 from time import perf_counter
 
-from ....framework.clock import JUMP_SECONDS, Clock, is_from_future
+from ....common.clock import JUMP_SECONDS, Clock, is_from_future
+from ....common.errors import CaveauError, DamagedEntry, InvalidRequest, Unavailable
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import CaveauError, DamagedEntry, InvalidRequest, Unavailable
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.memo import Memo
 from ....framework.messages import NOTHING

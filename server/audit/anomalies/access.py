@@ -8,8 +8,8 @@ from collections import OrderedDict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from ....framework.clock import parse_rfc3339
-from ....framework.records import record_class
+from ....common.clock import parse_rfc3339
+from ....common.records import record_class
 from ...access.policy.paths import PathRules, has_wild_segment
 
 _PERMISSION_DENIED = "permission denied"

@@ -9,7 +9,7 @@ from collections import deque
 from itertools import pairwise
 from typing import Final
 
-from ....framework.clock import rfc3339
+from ....common.clock import rfc3339
 from .access import Access
 
 _MAX_NOTES: Final = 20  # of each kind; the latest are kept

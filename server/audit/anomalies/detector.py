@@ -13,7 +13,7 @@ from ipaddress import IPv6Address, ip_address, ip_network
 from typing import Any, Final, NamedTuple, TypeVar
 from zlib import crc32
 
-from ....framework.clock import rfc3339
+from ....common.clock import rfc3339
 from ...config.model import AnomalyDetectionConfig
 from .access import Access
 from .baselines import ClientBaseline

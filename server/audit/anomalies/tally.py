@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ....framework.errors import PermissionDenied
+from ....common.errors import PermissionDenied
 from ...access.tokens.tokens import TokenEntry
 from ...mounts.layout import Namespace
 from ..record import Record

@@ -14,15 +14,15 @@ from typing import Final
 
 import orjson
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
+from ....common.errors import CaveauError, NotActive, Sealed
+from ....common.logs.logs import values
 from ....framework.concurrency import tasks
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import CaveauError, NotActive, Sealed
 from ....framework.metrics import Metrics, value
 from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store, Transaction
 from ...config.model import AnomalyDetectionConfig
-from ...telemetry.logs.logs import values
 from .access import Access
 from .detector import Detector, Finding
 from .tally import RequestTally

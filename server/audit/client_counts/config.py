@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ....framework.stored_record import StoredRecord
 
 CONFIG_KEY: Final = "core/client-counting"

@@ -13,8 +13,8 @@ from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Final
 
+from ....common.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
 from ....storage.store import MAX_ATTEMPTS
 from ...access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
 from ...access.tokens.entry import ROOT_POLICY, TokenEntry

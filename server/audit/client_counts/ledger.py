@@ -14,8 +14,8 @@ from dataclasses import field, replace
 from datetime import UTC, datetime
 from typing import Final, Literal, NamedTuple
 
+from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord
 from ....storage.prefix_deletion import DELETE_BATCH_SIZE

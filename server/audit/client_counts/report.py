@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
-from ....framework.clock import rfc3339
+from ....common.clock import rfc3339
 from ...mounts.layout import Namespace
 from ...mounts.mounts import MountEntry
 from .ledger import Group, Kind, Month, start_of

@@ -9,11 +9,11 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any, Final
 
-from ....framework.errors import NotFound, PermissionDenied
-from ....framework.formats.globs import matches
+from ....common.errors import NotFound, PermissionDenied
+from ....common.formats.globs import matches
 from ...access.requests.request import CoreRequest, LogicalRequest, new_request_id
 from ...access.tokens.tokens import TokenEntry
-from ...identity.records import Profile
+from ...identity.store.records import Profile
 from ...mounts.layout import Namespace
 from ...mounts.path_names import PathName
 from ...namespaces.events import Event

@@ -10,11 +10,11 @@ from heapq import heapify, heappop, heappush
 from typing import Any, Final
 from urllib.parse import urlsplit
 
-from ....framework.backoff import Backoff
+from ....common.backoff import Backoff
+from ....common.clock import Clock, optional_rfc3339
+from ....common.errors import CaveauError, NotActive, Sealed
 from ....framework.clients.http_client import HttpClient, TransportError
-from ....framework.clock import Clock, optional_rfc3339
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.errors import CaveauError, NotActive, Sealed
 from ....framework.toolkit.intact_reads import get_intact
 from ...access.requests.area import Area
 from ...access.requests.namespace_tree import NamespaceTree

@@ -10,9 +10,9 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+from ....common.errors import PermissionDenied
 from ....framework.accounts import AssignsPolicies, IssuedInternal
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import PermissionDenied
 from ....framework.storage import ReadView
 from ....storage.prefix import PrefixView
 from ...access.policy.policies import normalize_policy_names

@@ -9,11 +9,11 @@ from secrets import token_bytes
 from typing import Annotated, Final, Self
 from urllib.parse import urlsplit
 
+from ....common.errors import InvalidRequest
+from ....common.event_types import event_types_warning
+from ....common.records import record_class
 from ....framework import Field
-from ....framework.errors import InvalidRequest
-from ....framework.event_types import event_types_warning
 from ....framework.formats.base64text import decode_unpadded
-from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url

@@ -15,11 +15,11 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from ....common.clock import Clock
+from ....common.errors import CaveauError, existing
 from ....framework import View
 from ....framework.clients.http_client import HttpClient
-from ....framework.clock import Clock
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, existing
 from ....framework.messages import Advice
 from ....framework.problems import Problems
 from ....framework.toolkit.folder import Folder
@@ -28,7 +28,7 @@ from ....storage.transaction import on_commit
 from ...access.requests.area import Area
 from ...access.requests.namespace_tree import NamespaceTree
 from ...access.requests.request import CoreRequest
-from ...identity.sessions import manageable_webhooks
+from ...identity.credentials.sessions import manageable_webhooks
 from ...mounts.layout import ROOT, Namespace
 from ...namespaces.events import Event, Events
 from .authorization import Owners

@@ -1,4 +1,4 @@
 """KV grants: changing them, and moving them with their secrets.
 
-``server/access/policy/kv_grants.py`` enforces them, and ``server/sys/grants.py`` has their routes.
+``server/access/policy/kv_grants.py`` enforces them, and ``server/identity/grants/sys_routes.py`` has their routes.
 """

@@ -14,8 +14,8 @@ from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import TokenEntry
 from ..accounts import Accounts, Login
-from ..records import Entity, Group, Profile
-from ..store import IdentityStore
+from ..store.records import Entity, Group, Profile
+from ..store.store import IdentityStore
 
 _TEMPLATE: Final = re.compile(r"{{(.*?)}}", re.DOTALL)
 

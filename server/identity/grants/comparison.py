@@ -20,7 +20,7 @@ from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount, Router
-from ..records import Entity, Group, Profile
+from ..store.records import Entity, Group, Profile
 from .abilities import Ability, Conditions, abilities_of, is_within
 from .audience import TokenPolicies, with_placeholders
 from .holders import Holder, Holders

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ...access.policy.kv_grants import MountGrants, endpoints_of, parent_folders
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount, MountEntry

@@ -10,10 +10,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest, NotFound, PermissionDenied
 from ....framework import Request, View
-from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import InvalidRequest, NotFound, PermissionDenied
 from ....framework.toolkit.kv_backend import KvBackend, noop_handler
 from ....storage.prefix import PrefixView
 from ....storage.store import Store
@@ -35,9 +35,9 @@ from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.canonical import path_problem
 from ...mounts.mounts import Mount, MountEntry, Router
-from ..directory import Directory
-from ..records import Entity, Group
-from ..store import IdentityStore
+from ..store.directory import Directory
+from ..store.records import Entity, Group
+from ..store.store import IdentityStore
 from .audience import Audience
 
 MAX_GRANTS: Final = 1000  # of one entity or group

@@ -15,15 +15,15 @@ from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, 
 from dataclasses import replace
 from typing import Final
 
-from ....framework.errors import InvalidRequest, PermissionDenied
+from ....common.errors import InvalidRequest, PermissionDenied
+from ....common.records import record_class
 from ....framework.messages import NOTHING
-from ....framework.records import record_class
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
-from ..mfa_records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings
-from ..passkey_records import Passkey
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, Enforcement, Secret, TotpSettings
+from ..store.passkey_records import Passkey
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from .enforcer import MfaEnforcer
 from .status import TwoFactor
 

@@ -10,7 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ....framework.formats import jsontext
-from ..mfa_records import DuoSettings
+from ..store.mfa_records import DuoSettings
 from .remote import PUSH_TIMEOUT_SECONDS, RESPONSE_TIMEOUT_SECONDS, MfaFailed, call_provider
 
 

@@ -5,17 +5,17 @@ from __future__ import annotations
 from dataclasses import asdict, replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ....framework.errors import InvalidRequest, existing
 from ....framework.leniency import vault_would_reject
 from ...access.requests.request import CoreRequest
 from ...access.requests.routing import RoutingTable
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..base import list_response
-from ..mfa_records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
-from ..records import new_id
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, TARGET_FIELDS, Enforcement
+from ..store.records import new_id
+from ..store.store import IdentityStore
 from .enforcer import MfaEnforcer
 
 

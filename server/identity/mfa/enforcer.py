@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 
-from ....framework.errors import DamagedEntry, InvalidRequest
+from ....common.errors import DamagedEntry, InvalidRequest
 from ....framework.storage import ReadView
 from ....framework.toolkit.intact_reads import IntactView
 from ....storage.prefix_deletion import delete_prefix
@@ -14,8 +14,8 @@ from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry
-from ..mfa_records import Enforcement, Method, MfaStore
-from ..records import Profile
+from ..store.mfa_records import Enforcement, Method, MfaStore
+from ..store.records import Profile
 
 _DAMAGED_ID = "damaged"  # the ID of the placeholder for an enforcement that cannot be read
 
@@ -105,7 +105,7 @@ class MfaEnforcer:
             # Self-service 2FA also accepts passkeys without listing them. For a user who has one, it therefore does
             # not cover an enforcement that insists on a code.
             if profile is not None and covering and not optional.accepts_passkeys:
-                from ..passkey_records import PasskeyStore
+                from ..store.passkey_records import PasskeyStore
 
                 has_passkey = bool(await PasskeyStore(namespace.prefix).of(view, profile.id))
                 covering = [rule for rule in covering if not (has_passkey and rule.accepts_passkeys)]

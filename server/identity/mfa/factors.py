@@ -6,11 +6,11 @@ from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
 
-from ....framework.clock import Clock, Moment, is_from_future
-from ....framework.records import record_class
+from ....common.clock import Clock, Moment, is_from_future
+from ....common.records import record_class
 from ....framework.storage import ReadView, View
-from ..mfa_records import DuoSettings, Method, MfaStore, OktaSettings, PingIdSettings, Secret, TotpSettings
-from ..records import Profile
+from ..store.mfa_records import DuoSettings, Method, MfaStore, OktaSettings, PingIdSettings, Secret, TotpSettings
+from ..store.records import Profile
 from . import duo, okta, pingid, recovery_codes
 from .remote import MfaFailed
 from .status import external_username

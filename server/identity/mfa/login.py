@@ -12,10 +12,10 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import field
 from typing import Any
 
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest, MultipleErrors, PermissionDenied
+from ....common.records import record_class
 from ....framework import Auth, Response
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest, MultipleErrors, PermissionDenied
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....storage.store import Store, Transaction
 from ...access.logins.logins import Logins
@@ -25,11 +25,11 @@ from ...access.requests.request import CoreRequest
 from ...access.requests.wrapping import Wrapping, has_content
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount, MountEntry, Router
-from ..mfa_records import PASSKEY_METHOD_ID, Enforcement, Secret
-from ..passkey_records import Passkey
 from ..passkeys.ceremonies import Ceremonies, PasskeyRejected, parse_assertion
-from ..records import Profile, new_id
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, Enforcement, Secret
+from ..store.passkey_records import Passkey
+from ..store.records import Profile, new_id
+from ..store.store import IdentityStore
 from . import recovery_codes
 from .changes import Enrollments, change_factors
 from .enforcer import MfaEnforcer

@@ -9,14 +9,14 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
-from ....framework.errors import InvalidRequest, UnsupportedOperation, existing
 from ....framework.totp import LARGEST_KEY, Totp, decode_key, show_key
 from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
 from ...mounts.route_groups import RouteGroup
 from ..base import list_response
-from ..mfa_records import (
+from ..store.mfa_records import (
     METHOD_TYPES,
     DuoSettings,
     Method,
@@ -26,8 +26,8 @@ from ..mfa_records import (
     Settings,
     TotpSettings,
 )
-from ..records import new_id
-from ..store import IdentityStore
+from ..store.records import new_id
+from ..store.store import IdentityStore
 from . import pingid
 from .changes import Authority, Change, as_administrator, change_factors, missing_permission
 from .proof import FactorProof

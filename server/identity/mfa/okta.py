@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import quote
 
 from ....framework.formats import jsontext
-from ..mfa_records import OktaSettings
+from ..store.mfa_records import OktaSettings
 from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
 
 POLL_INTERVAL_SECONDS = 2.0

@@ -7,18 +7,18 @@ from dataclasses import field
 from functools import partial
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest
 from ....framework import Field, NoParams, Params, read, update
-from ....framework.errors import InvalidRequest
 from ....framework.wire import MAP
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts
-from ..mfa_records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, Secret
-from ..passkey_records import Passkey
 from ..passkeys.ceremonies import Ceremonies
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, PERSONAL_AUTH_TYPES, Secret
+from ..store.passkey_records import Passkey
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from .changes import Change, Enrollments, change_factors
 from .enforcer import MfaEnforcer
 from .proof import NOT_A_DIRECT_LOGIN, ProofParams, Proofs, User, proof_purpose

@@ -7,11 +7,11 @@ from __future__ import annotations
 import time
 from typing import Any
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.formats.base64text import decode
 from ....framework.formats.web_tokens import decode_hs256, sign_token
 from ....framework.wire import parse_bool
-from ..mfa_records import PingIdSettings
+from ..store.mfa_records import PingIdSettings
 from .remote import PUSH_TIMEOUT_SECONDS, MfaFailed, call_provider
 
 _SETTING_NAMES = ("use_base64_key", "use_signature", "token", "idp_url", "org_alias", "admin_url", "authenticator_url")

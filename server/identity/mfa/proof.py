@@ -8,20 +8,20 @@ from dataclasses import field, replace
 from functools import partial
 from typing import Annotated, Any, Final
 
+from ....common.clock import Clock
+from ....common.errors import InvalidCredentials, InvalidRequest, PermissionDenied
+from ....common.records import record_class
 from ....framework import Field, NoParams, Params
-from ....framework.clock import Clock
-from ....framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied
-from ....framework.records import record_class
 from ....framework.wire import MAP
 from ...access.logins.logins import Logins
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount, Router
 from ..accounts import Account, Accounts
-from ..mfa_records import PASSKEY_METHOD_ID, Enforcement
 from ..passkeys.ceremonies import Ceremonies, Verified, parse_assertion
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, Enforcement
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from .changes import Authority, Change
 from .enforcer import MfaEnforcer
 from .factors import FactorState

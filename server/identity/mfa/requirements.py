@@ -17,14 +17,14 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
+from ....common.errors import DamagedEntry, existing
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import DamagedEntry, existing
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import MountEntry
 from ..accounts import Accounts, Login
-from ..mfa_records import PASSKEY_METHOD_ID, DuoSettings, Enforcement, OktaSettings, PingIdSettings, TotpSettings
-from ..records import EXTERNAL, Alias, Entity, Group, Profile, new_id
-from ..store import IdentityStore
+from ..store.mfa_records import PASSKEY_METHOD_ID, DuoSettings, Enforcement, OktaSettings, PingIdSettings, TotpSettings
+from ..store.records import EXTERNAL, Alias, Entity, Group, Profile, new_id
+from ..store.store import IdentityStore
 from .changes import Change, as_administrator, change_factors, missing_permission, remove_factors
 from .enforcer import MfaEnforcer
 from .status import TwoFactor, external_username

@@ -11,15 +11,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, existing
 from ....framework import Field, NoParams, Params, Response, list_, read, update
-from ....framework.errors import InvalidRequest, existing
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
 from ..accounts import Accounts
 from ..base import list_response
-from ..mfa_records import (
+from ..store.mfa_records import (
     MANDATORY_ENFORCEMENT,
     OPT_IN_ENFORCEMENT,
     PERSONAL_AUTH_TYPES,
@@ -28,9 +28,9 @@ from ..mfa_records import (
     Secret,
     TotpSettings,
 )
-from ..passkey_records import Passkey
-from ..records import Profile, new_id
-from ..store import IdentityStore
+from ..store.passkey_records import Passkey
+from ..store.records import Profile, new_id
+from ..store.store import IdentityStore
 from . import recovery_codes
 from .changes import Authority, change_factors
 from .enforcer import MfaEnforcer

@@ -5,15 +5,15 @@ from __future__ import annotations
 import re
 from typing import Any
 
+from ....common.records import record_class
 from ....framework import Response
-from ....framework.records import record_class
 from ....framework.totp import Totp, show_key
 from ...access.policy.templating import render
 from ...access.requests.request import CoreRequest
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Mount
 from ..accounts import Accounts
-from ..mfa_records import (
+from ..store.mfa_records import (
     PASSKEY_METHOD_ID,
     DuoSettings,
     Enforcement,
@@ -22,8 +22,8 @@ from ..mfa_records import (
     Secret,
     TotpSettings,
 )
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from .enforcer import MfaEnforcer
 
 _GENERATED_NAME = re.compile(r"entity_[0-9a-f]{8}.*")

@@ -6,14 +6,3 @@ Identity tokens are implemented in ``keys.py``, ``roles.py`` (including token an
 ``logout.py``. ``session.py`` has its access to tokens. ``parameters.py``, ``signing.py`` and ``template.py`` do no I/O.
 ``applications.py`` lists a user's applications, and ``records.py`` defines the stored records.
 """
-
-from __future__ import annotations
-
-from .applications import ApplicationRoutes
-from .logout import LogoutRoutes
-from .roles import RoleRoutes
-from .token import TokenRoutes
-
-
-class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes, ApplicationRoutes):
-    """All OIDC routes, which form one route group."""

@@ -13,12 +13,12 @@ from __future__ import annotations
 import hashlib
 import re
 
+from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Response, read, update
-from ....framework.formats.redirect_uris import is_allowed_redirect
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import TokenEntry, random_id
-from ..records import Profile
+from ..store.records import Profile
 from . import signing
 from .base import OAuthError
 from .clients import PUBLIC, AssignmentRoutes

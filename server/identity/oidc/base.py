@@ -6,16 +6,16 @@ import re
 from collections.abc import Callable
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, NeedsLeader, existing
 from ....framework import Field, NoParams, Params, Response, View, list_, read
-from ....framework.errors import InvalidRequest, NeedsLeader, existing
 from ....framework.storage import ReadView
 from ....framework.toolkit.folder import Folder
 from ...access.requests.area import Schedule
 from ...access.requests.request import CoreRequest
 from ...access.requests.routing import RoutingTable
 from ...mounts.route_groups import RouteGroup
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from .records import OidcCollections
 from .session import ProviderTokens
 

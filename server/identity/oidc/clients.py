@@ -11,9 +11,9 @@ from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, PermissionDenied, existing
+from ....common.formats.redirect_uris import redirect_mistake
 from ....framework import Field, NoParams, Response, View, delete, list_, read, update
-from ....framework.errors import InvalidRequest, PermissionDenied, existing
-from ....framework.formats.redirect_uris import redirect_mistake
 from ....framework.messages import Advice, Trial
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest

@@ -7,8 +7,8 @@ import re
 import struct
 from typing import Final
 
+from ....common.errors import InvalidRequest
 from ....framework import View
-from ....framework.errors import InvalidRequest
 from ....framework.storage import ReadView
 from .records import Client
 

@@ -10,8 +10,8 @@ import asyncio
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest
 from ....framework import Field, View, delete, update
-from ....framework.errors import InvalidRequest
 from ....framework.toolkit.folder import Folder
 from ....framework.wire import SECONDS
 from ...access.requests.request import CoreRequest

@@ -12,9 +12,9 @@ import math
 import urllib.parse
 from typing import Annotated, Any, Final
 
+from ....common.errors import InvalidRequest, existing
+from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Field, Response, read, update
-from ....framework.errors import InvalidRequest, existing
-from ....framework.formats.redirect_uris import is_allowed_redirect
 from ...access.requests.request import CoreRequest
 from . import signing
 from .base import Name

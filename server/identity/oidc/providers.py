@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest, existing
+from ....common.formats.redirect_uris import is_allowed_origin
 from ....framework import Field, Params, Response, delete, list_, read, update
-from ....framework.errors import InvalidRequest, existing
-from ....framework.formats.redirect_uris import is_allowed_origin
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from . import template

@@ -11,15 +11,15 @@ from typing import Annotated, Any, Self
 
 import orjson
 
+from ....common.records import record_class
 from ....framework import Field
-from ....framework.records import record_class
 from ....framework.settings import Settings
 from ....framework.storage import ReadView
 from ....framework.stored_record import from_stored, later_field, tuples
 from ....framework.toolkit.folder import Folder
 from ....framework.vault_types import no_problem
 from ....framework.wire import SECONDS
-from ..records import Profile
+from ..store.records import Profile
 from .signing import KeyPair
 
 DAY = 86400

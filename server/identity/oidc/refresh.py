@@ -17,8 +17,8 @@ from typing import Final, NamedTuple
 from ....framework.formats.base64text import encode_urlsafe
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id
-from ..records import Profile
-from ..refresh_grants import RefreshGrant
+from ..store.records import Profile
+from ..store.refresh_grants import RefreshGrant
 from .base import OAuthError, OidcEngine
 from .records import Client, Code
 

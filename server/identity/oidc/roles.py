@@ -8,8 +8,8 @@ import logging
 from dataclasses import replace
 from typing import Annotated, Any
 
+from ....common.errors import InvalidRequest
 from ....framework import Field, Params, Response, delete, read, update
-from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import random_id

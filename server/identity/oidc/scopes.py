@@ -6,12 +6,12 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
+from ....common.errors import InvalidRequest
 from ....framework import Response, delete, update
-from ....framework.errors import InvalidRequest
 from ....framework.formats.base64text import decode_text
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
-from ..records import Profile
+from ..store.records import Profile
 from . import template
 from .base import Name, OAuthError, OidcEngine, check_unused
 from .records import Client, Provider, Scope

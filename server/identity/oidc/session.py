@@ -10,10 +10,10 @@ from typing import Final
 
 import orjson
 
+from ....common.clock import Clock
+from ....common.errors import PermissionDenied
 from ....framework.accounts import IssuedInternal, StoresAccounts
-from ....framework.clock import Clock
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import PermissionDenied
 from ....storage.prefix import PrefixView
 from ...access.policy import ACL
 from ...access.requests.privileged import root_view
@@ -22,8 +22,8 @@ from ...access.tokens.entry import ALIAS_METADATA, CREATOR, TokenEntry
 from ...access.tokens.tokens import TokenStore
 from ...mounts.mounts import Router
 from ..accounts import login_alias
-from ..records import Alias, Profile
-from ..store import IdentityStore
+from ..store.records import Alias, Profile
+from ..store.store import IdentityStore
 from .records import Code
 
 TOKEN_PATH_PREFIX = "oidc/provider/"  # not under an auth mount, so clients cannot create tokens with this path

@@ -11,10 +11,10 @@ import uuid
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from ....common.records import record_class
 from ....framework.formats import jsontext
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.formats.web_tokens import Jws, key_from_jwk, sign_token
-from ....framework.records import record_class
 
 ALGORITHMS: Final = ("RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "EdDSA")
 _RSA_BITS = 2048

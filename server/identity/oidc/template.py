@@ -8,10 +8,10 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.formats import jsontext
 from ....framework.wire import parse_duration
-from ..records import Entity, Profile
+from ..store.records import Entity, Profile
 
 RESERVED_CLAIMS: Final = ("iat", "aud", "exp", "iss", "sub", "namespace", "nonce", "auth_time", "at_hash", "c_hash")
 """Claims that the server sets itself, as Vault lists them in its error message."""

@@ -21,8 +21,8 @@ from ....framework.formats.base64text import encode_urlsafe
 from ....framework.vault_types import lacks
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import TokenEntry
-from ..records import Profile
-from ..refresh_grants import RefreshGrant
+from ..store.records import Profile
+from ..store.refresh_grants import RefreshGrant
 from . import signing
 from .authorize import AuthorizeRoutes, code_name
 from .base import Name, OAuthError, basic_claims

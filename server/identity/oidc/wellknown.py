@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from ....common.errors import existing
 from ....framework import NoParams, Params, Response, read, update
-from ....framework.errors import existing
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from .base import ISSUER_WARNING, OidcEngine, check_issuer

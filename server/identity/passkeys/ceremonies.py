@@ -14,15 +14,15 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import orjson
 
-from ....framework.clock import Clock
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
+from ....common.clock import Clock
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.routing import Routing
-from ..passkey_records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
-from ..records import Profile
-from ..store import IdentityStore
+from ..store.passkey_records import CONFIG_NAME, Passkey, PasskeyStore, RelyingParty
+from ..store.records import Profile
+from ..store.store import IdentityStore
 from . import cbor
 from .challenges import CHALLENGE_TTL_SECONDS, Challenges
 from .origins import with_public_address

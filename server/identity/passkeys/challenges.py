@@ -12,7 +12,7 @@ import secrets
 import struct
 from typing import Final
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
 
 CHALLENGE_TTL_SECONDS: Final = 300
 _MAX_USED_CHALLENGES: Final = 10_000

@@ -6,8 +6,8 @@ import re
 from typing import Final
 from urllib.parse import urlsplit
 
-from ....framework.errors import InvalidRequest
-from ..passkey_records import RelyingParty
+from ....common.errors import InvalidRequest
+from ..store.passkey_records import RelyingParty
 
 _HOST_NAME: Final = re.compile(r"(?=.{1,253}$)([a-z0-9_-]+\.)*[a-z][a-z0-9-]*")  # the last label is never a number
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}

@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives.asymmetric.utils import encode_dss_signature
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from jwt.algorithms import get_default_algorithms
 
-from ....framework.errors import InvalidRequest, StoreError
+from ....common.errors import InvalidRequest, StoreError
 from ....framework.external_keys import Padding
 from ....storage.seals.azurekeyvault_client import KeyVault
 from .plugin import Host, KeySource, Settings, string_settings

@@ -16,10 +16,10 @@ from typing import Any, cast
 
 import orjson
 
+from ....common.errors import InvalidRequest, StoreError
+from ....common.records import record_class
 from ....framework.concurrency.offload import run_external
-from ....framework.errors import InvalidRequest, StoreError
 from ....framework.external_keys import ExternalKey
-from ....framework.records import record_class
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import from_stored, to_stored
 from .plugin import Host, KeySource, Settings, load

@@ -7,7 +7,7 @@ import re
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
 from ....clouds.gcp.config import parse_key
-from ....framework.errors import InvalidRequest, StoreError
+from ....common.errors import InvalidRequest, StoreError
 from ....framework.external_keys import Padding
 from ....storage.seals import rest
 from ....storage.seals.gcpckms_client import CloudKms

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from pkcs11 import Attribute, KeyType, Mechanism, NoSuchKey, ObjectClass, Session
 from pkcs11.util.ec import encode_ec_public_key, encode_ecdsa_signature
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
 from ....framework.external_keys import Padding
 from ....storage.seals import pkcs11_gcm
 from ....storage.seals.pkcs11_key import HASHES

@@ -10,9 +10,9 @@ from functools import cached_property
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
+from ....common.host.optional_packages import extra
 from ....framework.external_keys import ExternalKey
-from ....framework.host.optional_packages import extra
 
 if TYPE_CHECKING:
     from ....framework.clients.http_client import HttpClient

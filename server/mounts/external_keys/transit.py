@@ -7,10 +7,10 @@ from urllib.parse import quote
 
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_public_key
 
-from ....framework.errors import InvalidRequest, StoreError
+from ....common.errors import InvalidRequest, StoreError
+from ....common.trust import client_context
 from ....framework.external_keys import Padding
 from ....framework.formats import base64text
-from ....framework.tls.trust import client_context
 from ....framework.wire import parse_bool
 from ....storage.seals.vault_client import VaultClient
 from .plugin import Host, KeySource, Settings, associated_data_field, string_settings, to_base64

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import orjson
 
-from ....framework.host.files import unwritable_reason
+from ....common.host.files import unwritable_reason
 from ...audit.devices import HEADERS_KEY, Entry
 from ...config import AuditConfig, ConfigError, ServerConfig
 from ...process.parts import check_audits

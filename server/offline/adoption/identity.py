@@ -7,12 +7,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any
 
+from ....common.errors import InvalidRequest
 from ....framework.batches import in_batches
-from ....framework.errors import InvalidRequest
 from ....framework.totp import ALGORITHMS, Totp
 from ....storage.store import Transaction
 from ...identity.base import policy_fields
-from ...identity.mfa_records import (
+from ...identity.store.mfa_records import (
     DuoSettings,
     Enforcement,
     Method,
@@ -23,7 +23,7 @@ from ...identity.mfa_records import (
     Settings,
     TotpSettings,
 )
-from ...identity.records import Alias, Entity, Group, new_id
+from ...identity.store.records import Alias, Entity, Group, new_id
 from ...mounts.mounts import MountEntry
 from . import proto
 from .old_namespace import OldNamespace

@@ -7,8 +7,8 @@ from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
 from typing import Any
 
+from ....common.errors import CaveauError
 from ....framework.adoption import NotAdopted
-from ....framework.errors import CaveauError
 from ...mounts.layout import hash_unlock_key
 from ...mounts.mounts import SINGLETONS
 from ...namespaces.namespaces import Namespaces

@@ -6,17 +6,18 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+from ....common.errors import InvalidRequest
 from ....framework.adoption import epoch_seconds, seconds
-from ....framework.errors import InvalidRequest
 from ....framework.settings import Settings
 from ....framework.stored_record import tuples
 from ....framework.toolkit.folder import Folder
 from ....storage.prefix import PrefixView
 from ....storage.store import Transaction
-from ...identity.oidc import OidcRoutes, signing
+from ...identity.oidc import signing
 from ...identity.oidc.clients import CONFIDENTIAL, PUBLIC
 from ...identity.oidc.records import Assignment, Client, Config, Key, Provider, Role, Scope
-from ...identity.oidc_schedule import ROTATION_KIND
+from ...identity.oidc.routes import OidcRoutes
+from ...identity.oidc.schedule import ROTATION_KIND
 from ...mounts.route_groups import route_group
 from .old_namespace import OldNamespace
 

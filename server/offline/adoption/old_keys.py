@@ -9,8 +9,8 @@ from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
-from ....framework.errors import InvalidRequest
-from ....framework.records import record_class
+from ....common.errors import InvalidRequest
+from ....common.records import record_class
 from ....storage.vault_data import (
     EntryCopy,
     OldBarrier,

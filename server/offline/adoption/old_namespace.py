@@ -6,9 +6,9 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import asynccontextmanager
 from typing import Any, TypeVar
 
+from ....common.records import record_class
 from ....framework.adoption import skip_on_error
 from ....framework.formats.protobuf import Message
-from ....framework.records import record_class
 from ....storage.store import Transaction
 from ...namespaces.tenant import Tenant
 from .old_server import OldMountData, OldServer

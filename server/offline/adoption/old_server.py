@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ....storage.vault_data import EntryCopy, OldBarrier
 from ...mounts.old_entry import OldEntry
 

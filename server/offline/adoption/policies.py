@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
+from ....common.errors import InvalidRequest
 from ....framework.adoption import epoch_seconds, skip_on_error
-from ....framework.errors import InvalidRequest
 from ....storage.store import Transaction
 from ...access.policy import parse_policy
 from ...access.policy.policies import RESERVED_POLICIES, StoredPolicy

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from ....framework.clock import rfc3339
-from ....framework.errors import StoreError
-from ....framework.records import record_class
+from ....common.clock import rfc3339
+from ....common.errors import StoreError
+from ....common.records import record_class
 
 ProgressCallback = Callable[[str, int], None]
 """Called with the name of the current step and the number of entries that it has processed so far."""

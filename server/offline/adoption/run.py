@@ -14,15 +14,15 @@ from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+from ....common.errors import CaveauError, InvalidRequest
+from ....common.host.paths import is_directory
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError, InvalidRequest
-from ....framework.host.paths import is_directory
 from ....storage.vault_data import OldStore, OpensOldData, Unreadable, open_copy
 from ...config import ServerConfig, StorageConfig
 from ...core import Core
-from ...process import migration
 from ...process.parts import make_seal, make_store
 from ...seal.init import ExistingKey, initialize
+from .. import migrate as migration
 from .migration import migrate_server
 from .old_keys import DecryptedServer, ShareProvider, open_server
 from .old_server import OldServer

@@ -10,8 +10,8 @@ from typing import Any
 
 import orjson
 
+from ....common.errors import InvalidRequest
 from ....framework.adoption import seconds, skip_on_error
-from ....framework.errors import InvalidRequest
 from ....framework.wire import parse_duration
 from ....plugins import Kind
 from ....storage.store import Transaction

@@ -8,8 +8,8 @@ from pathlib import Path
 
 from cryptography import x509
 
-from ....framework.clock import system_datetime
-from ....framework.host.paths import exists
+from ....common.clock import system_datetime
+from ....common.host.paths import exists
 from ....framework.tls.chains import chain_warning, is_from_public_ca
 from ...config import ConfigError, ListenerConfig
 from ...http.tls import server_context

@@ -10,11 +10,16 @@ from collections.abc import Collection, Mapping
 from dataclasses import replace
 from pathlib import Path
 
-from ....framework.errors import CaveauError, InvalidRequest, StoreError
-from ....framework.host.files import unwritable_reason
-from ....framework.host.optional_packages import MissingExtra
+from ....common.errors import CaveauError, InvalidRequest, StoreError
+from ....common.host.files import unwritable_reason
+from ....common.host.optional_packages import MissingExtra
+from ....common.logs.logs import log_path
 from ....storage.seals.group import SealGroup
 from ....storage.seals.shamir import ShamirSeal
+from ...apply.entry import ConfigFilesError
+from ...apply.permissions import check_files
+from ...apply.tree import EXTERNAL_LINK_MESSAGE
+from ...apply.watcher import read_files
 from ...config import (
     ApplyConfig,
     ConfigError,
@@ -28,13 +33,8 @@ from ...config import (
 )
 from ...http.listeners import Listener
 from ...http.listening_sockets import AddressInUse
-from ...maintenance.apply.entry import ConfigFilesError
-from ...maintenance.apply.permissions import check_files
-from ...maintenance.apply.tree import EXTERNAL_LINK_MESSAGE
-from ...maintenance.apply.watcher import read_files
 from ...namespaces.registered_plugins import RegisteredPlugins
 from ...process.parts import check_audits, make_disabled_seals, make_seal
-from ...telemetry.logs.logs import log_path
 from ...telemetry.tracing import tracing
 from . import certificates, storage
 from .report import ERROR, SKIPPED, WARNING, Check

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import field
 from typing import Any
 
-from ....framework.clock import rfc3339, system_time
-from ....framework.records import record_class
+from ....common.clock import rfc3339, system_time
+from ....common.records import record_class
 
 OK, WARNING, ERROR, SKIPPED = "ok", "warn", "error", "skipped"
 _SEVERITY_ORDER = (SKIPPED, OK, WARNING, ERROR)

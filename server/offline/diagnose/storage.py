@@ -12,18 +12,18 @@ from contextlib import closing, suppress
 from pathlib import Path
 from statistics import median
 
-from ....framework.errors import CaveauError, InvalidRequest, StoreInUse
-from ....framework.host.files import sync
-from ....framework.host.paths import exists, is_directory, list_directory
+from ....common.errors import CaveauError, InvalidRequest, StoreInUse
+from ....common.host.files import sync
+from ....common.host.paths import exists, is_directory, list_directory
 from ....framework.storage import Physical
 from ....storage.sqlite import SqliteStore
 from ....storage.table import RAFT_STATE_PATTERN, Table
 from ...access.expiry.lease_index import unescape
 from ...access.policy.upgrade import ADVICE, ambiguous_policies
 from ...config import ConfigError, ServerConfig
-from ...maintenance.integrity.offline import verify_directory
-from ...maintenance.snapshots.reader import SnapshotReader
 from ...process.parts import make_seal, make_store
+from ...repair.offline import verify_directory
+from ...snapshots.reader import SnapshotReader
 from .report import ERROR, OK, SKIPPED, WARNING, Check
 
 _PROBE_KEY = "diagnose/probe"

@@ -7,10 +7,10 @@ import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
-from ....framework.clock import Clock, rfc3339
+from ....common.clock import Clock, rfc3339
+from ....common.errors import CaveauError
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.errors import CaveauError
 from ....framework.problems import AdvanceNotice
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...wiring.problems import expiry_notice

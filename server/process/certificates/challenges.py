@@ -19,10 +19,10 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding
 
-from ....framework.clock import system_datetime
-from ....framework.errors import InvalidRequest
+from ....common.clock import system_datetime
+from ....common.errors import InvalidRequest
+from ....common.trust import load_certificate_chain
 from ....framework.tls.certificates import alternative_names, builder, key_pem, new_key
-from ....framework.tls.trust import load_certificate_chain
 from ...http.listeners import Listener
 
 _log = logging.getLogger("caveau.server.certificates.challenges")

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding
 from jwt import get_algorithm_by_name
 
-from ....framework.backoff import Backoff
+from ....common.backoff import Backoff
 from ....framework.clients.http_client import DEFAULT_MAX_BODY_BYTES, HttpClient, TransportError, read_body
 from ....framework.formats.base64text import encode_urlsafe
 from ...config import ListenerConfig

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ....framework.errors import CaveauError
+from ....common.errors import CaveauError
 
 
 class AcmeError(CaveauError):

@@ -13,8 +13,8 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.serialization import Encoding
 
+from ....common.errors import CaveauError, InvalidRequest, NotFound, Unavailable
 from ....framework import Response
-from ....framework.errors import CaveauError, InvalidRequest, NotFound, Unavailable
 from ....framework.tls.certificates import alternative_names
 from ....framework.tls.name_constraints import forbidden_names
 from ...access.requests.request import LogicalRequest, new_request_id

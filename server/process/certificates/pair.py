@@ -17,9 +17,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from ....framework.clock import system_datetime
-from ....framework.host.files import write_private
-from ....framework.records import record_class
+from ....common.clock import system_datetime
+from ....common.host.files import write_private
+from ....common.records import record_class
 from ....framework.tls.certificates import alternative_names, builder, common_name, key_pem, new_key
 from ...config import ConfigError, ListenerConfig
 

@@ -14,14 +14,14 @@ from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
-from ....framework.backoff import Backoff
+from ....common.backoff import Backoff
+from ....common.clock import rfc3339
+from ....common.errors import CaveauError
+from ....common.host.files import UNREADABLE_ERRNOS
+from ....common.trust import client_context, read_certificates
 from ....framework.clients.http_client import HttpClient
-from ....framework.clock import rfc3339
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.errors import CaveauError
-from ....framework.host.files import UNREADABLE_ERRNOS
 from ....framework.tls.certificates import key_pem, new_key
-from ....framework.tls.trust import client_context, read_certificates
 from ...config import ConfigError, ListenerConfig
 from ...config.acme import is_remote
 from ...core import Core

@@ -7,19 +7,19 @@ import socket
 import time
 from typing import TYPE_CHECKING
 
-from ....framework.errors import InvalidRequest
+from ....common.errors import InvalidRequest
+from ....common.logs import logs
+from ....common.logs.log_levels import LEVELS
 from ...access.requests.request import new_request_id
 from ...config import ListenerConfig, ServerConfig
 from ...http.connection import Handler
 from ...http.forwarded import client_address
 from ...http.http_request import HttpRequest
 from ...http.response import HttpResponse
-from ...telemetry.logs import logs
-from ...telemetry.logs.log_levels import LEVELS
 from .edge import Edge
 
 if TYPE_CHECKING:
-    from ..dev_leniency import AnyHandler
+    from .leniency import AnyHandler
 
 _log = logging.getLogger("caveau.server.access")
 _MAX_PATH_LENGTH = 1024
@@ -43,7 +43,7 @@ def with_dev_checks(inner: AnyHandler, config: ServerConfig, *, is_forwarded: bo
     """On a dev server, wrap a handler so that it logs what Vault would reject. Otherwise, return it unchanged."""
     if not config.is_dev:
         return inner
-    from ..dev_leniency import compare_with_vault
+    from .leniency import compare_with_vault
 
     return compare_with_vault(inner, is_forwarded=is_forwarded)
 

@@ -6,9 +6,9 @@ import math
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from ....common.errors import CaveauError, RequestTooLarge
+from ....common.host import memory
 from ....framework.concurrency.cooperative_yield import long_step
-from ....framework.errors import CaveauError, RequestTooLarge
-from ....framework.host import memory
 from ...access.requests.request import LogicalRequest
 from ...cluster.role import Role
 from ...config import ListenerConfig

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from ....framework.errors import NotFound, PermissionDenied, UnsupportedOperation
+from ....common.errors import NotFound, PermissionDenied, UnsupportedOperation
 from ...core import Core
 from ...http.cors import METHODS, Cors
 from ...http.http_request import HttpRequest
@@ -75,7 +75,7 @@ async def _is_oidc_client(core: Core, raw_path: str, origin: str) -> bool:
     endpoint, mount = _CLIENT_ENDPOINT.fullmatch(path), tenant.router.get("identity/")
     if endpoint is None or mount is None:
         return False
-    from ...identity.oidc import OidcRoutes
+    from ...identity.oidc.routes import OidcRoutes
 
     storage = own_storage(mount, OidcRoutes.routes[0], tenant.store)
     return await route_group(mount.engine, OidcRoutes).is_client_origin(storage, endpoint["provider"], origin)

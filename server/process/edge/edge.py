@@ -13,8 +13,7 @@ from functools import partial
 from typing import Any
 from urllib.parse import unquote
 
-from ....framework import Response
-from ....framework.errors import (
+from ....common.errors import (
     CaveauError,
     InvalidRequest,
     NotFound,
@@ -24,6 +23,7 @@ from ....framework.errors import (
     UnsupportedOperation,
     forget_traceback,
 )
+from ....framework import Response
 from ....framework.formats import jsonpieces
 from ....framework.formats.jsonlimits import LimitExceeded, Limits, Reader
 from ....framework.leniency import vault_would_reject

@@ -7,8 +7,8 @@ import re
 import urllib.parse
 from typing import Any
 
+from ....common.errors import InvalidRequest, NotFound
 from ....framework.concurrency.cooperative_yield import CooperativeYield
-from ....framework.errors import InvalidRequest, NotFound
 from ....framework.wire import parse_bool
 
 OPERATIONS = {

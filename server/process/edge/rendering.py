@@ -6,8 +6,8 @@ import asyncio
 import posixpath
 from collections.abc import Collection
 
+from ....common.errors import CaveauError, OutcomeUnknown, RequestTooLarge, UnsupportedOperation, WrongTerm
 from ....framework import Response
-from ....framework.errors import CaveauError, OutcomeUnknown, RequestTooLarge, UnsupportedOperation, WrongTerm
 from ....framework.formats import jsontext
 from ....framework.messages import JSON_LINES
 from ...access.requests.envelope import envelope, is_empty

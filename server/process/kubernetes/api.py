@@ -11,11 +11,11 @@ from urllib.parse import quote
 
 import orjson
 
+from ....common.errors import Unavailable
+from ....common.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ....framework.clients.http_client import TransportError
 from ....framework.clients.stdlib_http_client import StdlibHttpClient
-from ....framework.errors import Unavailable
 from ....framework.formats.jsontext import parse_object
-from ....framework.host.pod import SERVICE_ACCOUNT_DIRECTORY, pod_file
 from ...config import join_address
 
 _REQUEST_TIMEOUT_SECONDS = 15.0

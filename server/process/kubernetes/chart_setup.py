@@ -13,8 +13,8 @@ from contextlib import suppress
 
 import orjson
 
+from ....common.errors import CaveauError
 from ....framework.concurrency import tasks
-from ....framework.errors import CaveauError
 from ....framework.toolkit.intact_reads import get_intact
 from ...core import Core
 from ..first_start import initialize_without_token, run_requests, wait_until_active

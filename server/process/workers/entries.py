@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import orjson
 
-from ....framework.errors import CaveauError, NeedsLeader, StoreError
+from ....common.errors import CaveauError, NeedsLeader, StoreError
 from ....framework.storage import Batch
 from ....storage.store import Store
 

@@ -12,6 +12,7 @@ from typing import Any, Literal
 
 import orjson
 
+from ....common.logs import log_levels
 from ....framework.concurrency import tasks
 from ....framework.metrics import Summary
 from ....framework.problems import Job
@@ -26,7 +27,6 @@ from ...core import Core
 from ...http.connection import Handler, Server
 from ...http.listeners import Listener
 from ...namespaces.namespaces import Namespaces
-from ...telemetry.logs import log_levels
 from . import forkserver
 from .entries import MAX_REQUEST_BYTES, serve_storage_requests
 from .relay import RelayReceiver

@@ -31,7 +31,7 @@ from typing import Any, Final
 
 import orjson
 
-from ...telemetry.logs import log_levels
+from ....common.logs import log_levels
 from .entries import RemoteStorage
 from .shared_changes import SharedChanges
 

@@ -15,9 +15,10 @@ from typing import Any, Final, TypeVar
 
 import orjson
 
-from ....framework.clock import Clock
+from ....common.clock import Clock
+from ....common.errors import NeedsLeader, StoreError
+from ....common.logs import log_levels
 from ....framework.concurrency import tasks
-from ....framework.errors import NeedsLeader, StoreError
 from ....framework.metrics import INTERVAL, Metrics
 from ....storage.seals.shamir import ShamirSeal
 from ....storage.store import Store
@@ -40,7 +41,6 @@ from ...config import ListenerConfig, ServerConfig
 from ...config.directives import settings_from_json
 from ...core import Core
 from ...http.listeners import Listener
-from ...telemetry.logs import log_levels
 from ..edge.access_log import build_handler
 from ..edge.edge import RESPONSE_STATUS_METRIC, Edge
 from ..memory_upkeep import MemoryUpkeep, protect_from_swap

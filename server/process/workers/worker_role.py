@@ -8,8 +8,8 @@ from contextlib import suppress
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
+from ....common.errors import NeedsLeader, StoreError, Unavailable
 from ....framework import Response
-from ....framework.errors import NeedsLeader, StoreError, Unavailable
 from ....storage.barrier import KEYRING, CorruptEntry
 from ....storage.store import Store
 from ...access.requests.request import LogicalRequest

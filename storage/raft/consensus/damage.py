@@ -16,7 +16,7 @@ from collections.abc import Callable, Collection
 from dataclasses import replace
 from math import inf
 
-from ....framework.errors import StorageDamaged
+from ....common.errors import StorageDamaged
 from ..log.raft_log import RaftLog
 from ..state_machine.base import INITIAL_INDEX
 from ..transport.messages import DamageReport

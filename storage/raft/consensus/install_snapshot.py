@@ -18,8 +18,8 @@ from dataclasses import field
 from functools import partial
 from math import inf
 
-from ....framework.errors import StorageDamaged, StoreError
-from ....framework.records import record_class
+from ....common.errors import StorageDamaged, StoreError
+from ....common.records import record_class
 from ..log import commands
 from ..log.raft_log import RaftLog
 from ..state_machine.base import SnapshotSink, SnapshotSource, StateMachine

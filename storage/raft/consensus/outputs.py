@@ -6,7 +6,7 @@ from collections.abc import Callable
 from dataclasses import field, replace
 from typing import Any
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ..log.raft_log import RaftLog
 from ..transport.messages import AppendEntriesResponse, Message
 from . import reasons

@@ -11,7 +11,7 @@ from dataclasses import field
 from enum import StrEnum
 from math import inf
 
-from ....framework.records import record_class
+from ....common.records import record_class
 
 _MAX_INFLIGHT_BYTES = 4 << 20
 """No request follows once this much is unacknowledged. An entry of any size can therefore be sent."""

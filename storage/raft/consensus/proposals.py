@@ -6,8 +6,8 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import replace
 
-from ....framework.errors import OutcomeUnknown
-from ....framework.records import record_class
+from ....common.errors import OutcomeUnknown
+from ....common.records import record_class
 from ....framework.storage import Batch
 from ..interface import CommitTrace, FollowerTrace, MembershipRefused, NotLeader
 from ..log import commands

@@ -18,7 +18,7 @@ from math import inf
 from typing import Any, cast
 from zlib import crc32
 
-from ....framework.host.library_parts import needs
+from ....common.host.library_parts import needs
 from ..interface import Configuration, Role
 from ..log.commands import NO_OP
 from ..log.disk import Disk

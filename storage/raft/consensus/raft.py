@@ -20,7 +20,7 @@ from functools import partial
 from math import inf
 from typing import Any
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ..interface import Configuration, Listener, MembershipRefused, Role, Server
 from ..log import commands
 from ..log.raft_log import RaftLog

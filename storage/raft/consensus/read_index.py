@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from math import inf
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ..log.raft_log import RaftLog
 from ..transport.messages import ReadIndex, ReadIndexResponse
 from .election import Election

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import field
 from math import inf
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ..transport.base import TLS_RECORD_BYTES, Connections
 from .timeouts import Timeouts
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import msgpack
 
-from ....framework.errors import StoreError
+from ....common.errors import StoreError
 from ....framework.storage import Batch
 from ....framework.stored_record import from_stored
 from ..interface import Configuration, Server

@@ -10,8 +10,8 @@ import sqlite3
 from pathlib import Path
 from typing import Protocol
 
-from ....framework.errors import StoreError
-from ....framework.host.files import sync, sync_data
+from ....common.errors import StoreError
+from ....common.host.files import sync, sync_data
 
 _ZEROS = bytes(1 << 20)
 _DISK_FULL_ERRNOS = {errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EROFS}

@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from functools import partial
 from threading import Condition
 
-from ....framework.errors import StoreError
+from ....common.errors import StoreError
 from ..interface import Configuration
 from . import commands
 from .commands import EntryKind

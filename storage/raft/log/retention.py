@@ -12,8 +12,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from ....framework.host.files import write_private
-from ....framework.host.paths import exists, list_directory
+from ....common.host.files import write_private
+from ....common.host.paths import exists, list_directory
 from ...table import OWN_RAFT_SNAPSHOT_PREFIX
 
 RETAINED_SUFFIX, BASE_FILE_NAME = ".retained", "log-base"

@@ -13,7 +13,7 @@ from mmap import mmap
 from typing import NamedTuple
 from zlib import crc32
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ...bit_flips import flip_bit
 from .segment import (
     RECORD_HEADER_BYTES,

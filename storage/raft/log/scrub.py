@@ -15,8 +15,8 @@ from pathlib import Path
 from typing import BinaryIO
 from zlib import crc32
 
-from ....framework.errors import StoreError
-from ....framework.host.files import UNREADABLE_ERRNOS
+from ....common.errors import StoreError
+from ....common.host.files import UNREADABLE_ERRNOS
 from .segment import (
     RECORD_HEADER_BYTES,
     SEGMENT_HEADER_BYTES,

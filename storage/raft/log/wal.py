@@ -20,8 +20,8 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import NamedTuple
 
-from ....framework.errors import StorageDamaged, StoreError
-from ....framework.records import record_class
+from ....common.errors import StorageDamaged, StoreError
+from ....common.records import record_class
 from .disk import Disk, File
 from .segment import (
     RECORD_HEADER_BYTES,

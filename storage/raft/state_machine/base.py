@@ -7,7 +7,7 @@ from dataclasses import field
 from types import MappingProxyType
 from typing import Protocol
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ....framework.storage import Batch
 from ..interface import Configuration
 from ..log import commands

@@ -19,9 +19,9 @@ from functools import partial
 from pathlib import Path
 from threading import Event, Lock, RLock
 
-from ....framework.errors import DamagedFile, StoreError
-from ....framework.host.files import sync_path
-from ....framework.host.paths import exists, list_directory
+from ....common.errors import DamagedFile, StoreError
+from ....common.host.files import sync_path
+from ....common.host.paths import exists, list_directory
 from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database

@@ -12,9 +12,9 @@ import sqlite3
 from collections.abc import Mapping
 from pathlib import Path
 
-from ....framework.errors import StoreError
-from ....framework.host.files import sync_path
-from ....framework.host.paths import exists
+from ....common.errors import StoreError
+from ....common.host.files import sync_path
+from ....common.host.paths import exists
 from ...schema import convert
 from ...table import CACHE_SIZE_PRAGMA, PUT_SQL, SECURE_DELETE_PRAGMA
 from ..interface import Configuration

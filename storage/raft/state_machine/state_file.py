@@ -11,8 +11,8 @@ from contextlib import closing
 from pathlib import Path
 from threading import Thread
 
-from ....framework.errors import StoreError
-from ....framework.host.files import sync_path
+from ....common.errors import StoreError
+from ....common.host.files import sync_path
 from ... import digest
 from ...large_files import truncate_and_close
 from ...schema import CREATE, FORMAT, version

@@ -19,9 +19,9 @@ from typing import Self
 
 import msgpack
 
-from ....framework.host.files import sync_path, write_private
-from ....framework.host.paths import list_directory
-from ....framework.records import record_class
+from ....common.host.files import sync_path, write_private
+from ....common.host.paths import list_directory
+from ....common.records import record_class
 from ...digest import undoing_damage
 from ...schema import FORMAT
 from ...seal_keys import KEYRING, STORED_ROOT

@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-from ....framework.errors import DamagedFile, StoreError
+from ....common.errors import DamagedFile, StoreError
 from ... import digest
 
 EntryCheck = Callable[[str, bytes], None]

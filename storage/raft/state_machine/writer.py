@@ -10,8 +10,8 @@ import sqlite3
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
+from ....common.host.files import sync_path
 from ....framework.batches import BATCH_BYTES, row_size
-from ....framework.host.files import sync_path
 from ... import digest
 from ...checkpointer import Checkpointer
 from ...large_files import TRUNCATE_STEP_BYTES

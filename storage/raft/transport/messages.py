@@ -5,7 +5,7 @@ No message names its sender, because the transport authenticates it. ``codec`` m
 
 from __future__ import annotations
 
-from ....framework.records import record_class
+from ....common.records import record_class
 from ..log.wal import Entry
 
 # Leader election

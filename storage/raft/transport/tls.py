@@ -19,7 +19,7 @@ import secrets
 import ssl
 from collections.abc import Callable, Collection, Sequence
 
-from ....framework.backoff import Backoff
+from ....common.backoff import Backoff
 from ....framework.clients.dialing import connect_tls
 from ..interface import DiskIdentity, Server, peer_name
 from .base import Receiver, is_on_replication_stream

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.cli.join_code import decode_join_code
+from caveau.cli.machines.join_code import decode_join_code
 from caveau.tests.access_model.credentials import Credential
 
 _PATH, _ADDRESS = "identity/machine/nas", "https://caveau.example"

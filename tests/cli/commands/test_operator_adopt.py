@@ -8,8 +8,8 @@ import tempfile
 
 import pytest
 from caveau.cli import terminal
+from caveau.tests.common.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
-from caveau.tests.server.telemetry.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 
 pytestmark = pytest.mark.heavy
 

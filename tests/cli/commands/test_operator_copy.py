@@ -13,7 +13,7 @@ from caveau.cli.client import Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.copying.servers import IdMap, ServerPair
 from caveau.cli.transport import parse_address
-from caveau.server.maintenance.apply.api import ApiError
+from caveau.server.apply.api import ApiError
 from caveau.tests.auth.directory import BASE, MANAGER, MANAGER_PASSWORD
 from caveau.tests.support.peers import REFUSING_ADDRESS, bao_server, caveau_server
 from cryptography import x509

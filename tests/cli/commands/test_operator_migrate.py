@@ -1,5 +1,5 @@
 """``operator migrate``: output and exit codes. The copied data is tested in
-``tests/server/process/test_migration.py``.
+``tests/server/offline/test_migrate.py``.
 """
 
 from __future__ import annotations
@@ -8,7 +8,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from caveau.tests.server.telemetry.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
+from caveau.tests.common.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from caveau.server.seal.root_key import RECOVERY_KEY
 from caveau.storage.repair.location import Location
 from caveau.storage.shamir import combine, split
 from caveau.storage.sqlite_wal import read_only
-from caveau.tests.server.offline.repair.test_keys import auto_unseal_server, is_accepted
+from caveau.tests.server.repair.stopped.test_keys import auto_unseal_server, is_accepted
 from caveau.tests.storage.repair.stores import overwrite, write_sqlite
 
 pytestmark = pytest.mark.heavy

@@ -24,7 +24,7 @@ from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks
 from caveau.tests.support.peers import caveau_server_sealed
 
-from ...server.maintenance.snapshots.snapshotting import on_disk, put, save
+from ...server.snapshots.snapshotting import on_disk, put, save
 from ..stub import StubResponse, serving
 
 pytestmark = pytest.mark.heavy

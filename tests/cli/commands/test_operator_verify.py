@@ -19,7 +19,7 @@ from caveau.tests.server.harness import Server
 from caveau.tests.support.peers import caveau_server_sealed
 
 from ...server.damaging import damage
-from ...server.maintenance.snapshots.snapshotting import KINDS, on_disk, put, save
+from ...server.snapshots.snapshotting import KINDS, on_disk, put, save
 
 pytestmark = pytest.mark.heavy
 

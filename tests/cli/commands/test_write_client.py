@@ -24,10 +24,10 @@ pytestmark = pytest.mark.heavy
 LIBRARY_USERS = {
     "bcrypt": "agent.template.sprig_encoding",
     "botocore": "clouds.aws.files",
-    "cryptography": "agent.program.offline_copies cli.commands.pki framework.tls.trust",
+    "cryptography": "delivery.offline_copies cli.commands.pki common.trust",
     "jwt": "cli.gcp_login",
-    "orjson": "framework.formats.jsontext server.telemetry.logs.logs storage.snapshot_file",
-    "re2": "framework.formats.regex",
+    "orjson": "framework.formats.jsontext common.logs.logs storage.snapshot_file",
+    "re2": "common.formats.regex",
     "segno": "cli.terminal",
     "yaml": "agent.template.yaml_loader cli.main cli.yaml_text framework.formats.yamltext",
 }

@@ -13,7 +13,7 @@ from caveau.cli.copying.plugins import copy_plugins
 from caveau.cli.copying.servers import RestrictionLost, ServerPair
 from caveau.cli.http_api import HttpApi
 from caveau.cli.transport import parse_address
-from caveau.server.maintenance.apply.api_schema import ApiSchema
+from caveau.server.apply.api_schema import ApiSchema
 from caveau.tests.auth.google import WEB, google
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server

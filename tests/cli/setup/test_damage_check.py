@@ -9,10 +9,10 @@ import pytest
 from caveau.cli.errors import CommandError
 from caveau.cli.setup.damaged_data import stop_if_damaged
 from caveau.cli.setup.site import Site
-from caveau.server.offline.repair.keys import KeyRecovery, KeysDoNotFit
+from caveau.server.repair.stopped.keys import KeyRecovery, KeysDoNotFit
 from caveau.storage.repair.location import Location
 from caveau.storage.schema import FORMAT
-from caveau.tests.server.offline.repair.conftest import record_history
+from caveau.tests.server.repair.stopped.conftest import record_history
 from caveau.tests.storage.full_disk import file_size_limit
 from caveau.tests.storage.repair.stores import contents, overwrite
 

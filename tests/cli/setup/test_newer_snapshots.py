@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from caveau.cli.setup.newer_snapshots import describe_newer
-from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save
+from caveau.tests.server.snapshots.snapshotting import on_disk, put, save
 
 pytestmark = pytest.mark.heavy
 

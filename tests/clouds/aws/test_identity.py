@@ -12,7 +12,7 @@ from caveau.clouds.aws.files import load_profile
 from caveau.clouds.aws.identity import AmbientCredentials
 from caveau.clouds.aws.signature import Credentials
 from caveau.clouds.aws_hosts import sts_host
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.tests.clouds.conftest import FakeHttpClient
 
 ROLE_RESPONSE = {

@@ -10,8 +10,8 @@ import pytest
 from caveau.clouds.azure.api import AzureClient
 from caveau.clouds.azure.config import AzureAccess
 from caveau.clouds.azure.identity import METADATA_URL
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest
 from caveau.tests.clouds.conftest import FakeHttpClient
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 

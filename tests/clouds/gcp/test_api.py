@@ -9,8 +9,8 @@ from urllib.parse import parse_qs
 import pytest
 from caveau.clouds.gcp.api import GoogleClient
 from caveau.clouds.gcp.config import GoogleConfig
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest
 from caveau.tests.clouds.conftest import FakeHttpClient
 from caveau.tests.storage.seals.fake_kms import serve_json
 

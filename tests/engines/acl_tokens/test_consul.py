@@ -8,7 +8,7 @@ from uuid import uuid4
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.engines.acl_tokens.conftest import start_harness
 from caveau.tests.support.acl_servers import MANAGEMENT, ApiError
 from caveau.tests.support.peers import REFUSING_ADDRESS

@@ -6,7 +6,7 @@ import json
 import time
 
 import pytest
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY, Engine
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt_mount

@@ -6,8 +6,8 @@ import asyncio
 import json
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.aws.config import DEFAULT_USERNAME_TEMPLATE
-from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 from caveau.tests.server.leaking import lock_down
 from caveau.tests.support.problems import appears, clears

@@ -7,7 +7,7 @@ import json
 import re
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.auth.amazon import ACCOUNT
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 

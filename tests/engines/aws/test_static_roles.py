@@ -6,8 +6,8 @@ import asyncio
 from datetime import timedelta
 
 import pytest
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.support.problems import appears, clears
 
 pytestmark = pytest.mark.heavy

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.engines.azure.conftest import SCOPE, build_harness
 from caveau.tests.server.harness import Server

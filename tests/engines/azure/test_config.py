@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.clouds import azure_hosts
-from caveau.framework.clock import parse_rfc3339
-from caveau.framework.errors import InvalidRequest
+from caveau.common.clock import parse_rfc3339
+from caveau.common.errors import InvalidRequest
 from caveau.tests.auth.microsoft import CLIENT, TENANT
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.server.leaking import lock_down

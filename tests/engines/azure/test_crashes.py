@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from caveau.framework.errors import CaveauError
+from caveau.common.errors import CaveauError
 from caveau.storage.inmem import InmemStore
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import build_harness

@@ -7,7 +7,7 @@ import json
 
 import pytest
 from caveau.clouds.azure.api import AzureClient
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import ROLES, SCOPE
 from caveau.tests.storage.seals.fake_kms import ErrorResponse

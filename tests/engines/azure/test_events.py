@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed

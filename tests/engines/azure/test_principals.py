@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.azure.principals import _MAX_CONCURRENT_REQUESTS, _run_concurrently
-from caveau.framework.errors import InvalidRequest
 
 
 async def test_a_failure_is_reported_only_when_no_request_is_in_progress():

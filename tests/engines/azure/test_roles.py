@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_authorization import SUBSCRIPTION
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import SCOPE

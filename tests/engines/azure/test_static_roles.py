@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.server.leaking import lock_down
 from caveau.tests.server.overhttp import serving

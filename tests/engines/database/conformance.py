@@ -10,8 +10,8 @@ import contextlib
 import time
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.database.servers import Credential, DatabaseFailed, DatabaseServer, Refused
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.engines.database.dropping_proxy import DroppingProxy
 from caveau.tests.server.harness import Server
 

@@ -8,8 +8,8 @@ import itertools
 from functools import partial
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.connection import Connection
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conftest import PLUGIN
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.server.harness import Server

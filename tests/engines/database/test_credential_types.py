@@ -10,11 +10,11 @@ import shutil
 
 import asyncpg
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database import connection_routes
 from caveau.engines.database.credential_types import issue_client_certificate
 from caveau.engines.database.servers import DatabaseServer
 from caveau.framework import Params
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.certificates import client_context, credential_config
 from caveau.tests.server.conftest import CertificateAuthority
 from cryptography import x509

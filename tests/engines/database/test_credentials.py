@@ -7,8 +7,8 @@ import base64
 import json
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conformance import wait_for_retry
 from caveau.tests.engines.database.conftest import CREATE
 from caveau.tests.support.peers import REFUSING_ADDRESS

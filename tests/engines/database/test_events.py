@@ -5,8 +5,8 @@ from __future__ import annotations
 import aiohttp
 import orjson
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.server.events import subscription
 from caveau.tests.engines.database.conftest import CREATE, PLUGIN
 from caveau.tests.server.cluster.fake import cluster

@@ -5,10 +5,10 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.engines.accounts import rotation
 from caveau.engines.database.servers import DatabaseFailed
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.database.conftest import CREATE
 from caveau.tests.support.problems import appears, clears
 

@@ -6,10 +6,10 @@ import asyncio
 
 import asyncpg
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.engines.accounts import PendingPasswords
 from caveau.engines.database.servers import DatabaseFailed, Refused
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.storage.inmem import InmemStore
 from caveau.tests.engines.database.conftest import Databases
 from caveau.tests.server.harness import Server

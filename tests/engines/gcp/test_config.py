@@ -7,7 +7,7 @@ import json
 from contextlib import suppress
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework.messages import Intent, Request
 from caveau.storage.prefix import PrefixView
 from caveau.tests.auth.google import SERVER, WEB

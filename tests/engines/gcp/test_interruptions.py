@@ -8,9 +8,9 @@ import itertools
 from unittest.mock import Mock
 
 import pytest
+from caveau.common.backoff import Backoff
+from caveau.common.errors import InvalidRequest
 from caveau.engines.gcp import policies
-from caveau.framework.backoff import Backoff
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.google import SERVER, WEB
 from caveau.tests.auth.google_iam import google_error
 from caveau.tests.support.killing import Caveau, kill_during_requests, revoke_all_leases

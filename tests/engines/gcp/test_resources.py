@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.gcp.resources import parse
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.google import WEB
 
 from .conftest import CONDITION, PROJECT

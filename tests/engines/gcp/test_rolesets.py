@@ -6,7 +6,7 @@ import base64
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.support.problems import appears, clears
 
 from .conftest import BINDINGS, PROJECT, TOPIC, wait_for_recovery

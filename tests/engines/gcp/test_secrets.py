@@ -6,7 +6,7 @@ import base64
 import json
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.google import WEB
 from caveau.tests.auth.google_iam import google_error
 from caveau.tests.storage.seals.fake_kms import ErrorResponse

@@ -7,7 +7,7 @@ import time
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.harness import Server
 from caveau.tests.support.waiting import until
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.framework.host import pod
+from caveau.common.errors import InvalidRequest, NotFound
+from caveau.common.host import pod
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
 pytestmark = pytest.mark.heavy

@@ -6,7 +6,7 @@ import asyncio
 
 import jwt
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.auth.kubernetes_api import kubernetes_api
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.engines.kubernetes.conftest import CREATOR, populate

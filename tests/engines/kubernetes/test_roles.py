@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.server.overhttp import serving
 
 ROLE = {"allowed_kubernetes_namespaces": "*", "service_account_name": "web"}

@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.common.errors import NotFound
 from caveau.tests.support.adopting import AWARE_UUID, adopt_mount, protobuf
 
 UPGRADE_DONE = protobuf({1: {1: 1_700_000_000}, 2: 1})

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 
 DEFAULTS = {"cas_required": False, "delete_version_after": "0s", "max_versions": 0, "metadata_cas_required": False}
 

@@ -1,9 +1,9 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.clock import rfc3339
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.kv.data import merge_patch
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 
 START = 1_750_000_000
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, RequestTooLarge, Unavailable
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, RequestTooLarge, Unavailable
 from caveau.tests.server.harness import Server
 
 DAY = 86400

@@ -4,9 +4,9 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework.concurrency import cooperative_yield
-from caveau.framework.errors import InvalidRequest, NotFound
 
 START = 1_750_000_000
 NEW = {

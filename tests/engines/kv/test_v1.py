@@ -1,9 +1,9 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound, UnsupportedOperation
 from caveau.engines.kv import KvV1, KvV2, factory
 from caveau.framework.engine import Context
-from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedOperation
 
 
 @pytest.mark.parametrize(("options", "engine"), [({}, KvV1), ({"version": "1"}, KvV1), ({"version": "2"}, KvV2)])

@@ -2,10 +2,10 @@ from __future__ import annotations
 
 import orjson
 import pytest
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, NotFound, UnsupportedOperation
 from caveau.engines.kv import factory
 from caveau.engines.kv.records import Secret
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedOperation
 
 START = 1_750_000_000
 UNKNOWN = {"created_by": None, "deleted_by": None}

@@ -10,7 +10,7 @@ import asyncio
 import time
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.engines.ldap.samba import ADMINISTRATOR, BASE, PASSWORD, REALM, domain
 from caveau.tests.server.harness import Server
 

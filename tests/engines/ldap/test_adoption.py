@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest
 from caveau.framework import Lease, Request
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
 from caveau.tests.engines.ldap.conftest import start_harness
 from caveau.tests.support.adopting import adopt_mount

@@ -6,9 +6,9 @@ import asyncio
 import json
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import MANAGER, MANAGER_PASSWORD
 from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 from caveau.tests.support.peers import REFUSING_ADDRESS

@@ -6,9 +6,9 @@ import asyncio
 import base64
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import NoResponse
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import PEOPLE
 
 

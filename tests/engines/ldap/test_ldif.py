@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.ldap.ldif import parse
-from caveau.framework.errors import InvalidRequest
 
 ACTIVE_DIRECTORY = """
 dn: CN={{.Username}},OU=Apps,DC=corp,DC=example

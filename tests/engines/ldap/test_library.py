@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import DirectoryError
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 
 LIBRARY_POLICY = 'path "ldap/library/*" { capabilities = ["read", "update"] }'

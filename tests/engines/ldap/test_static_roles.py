@@ -7,9 +7,9 @@ import contextlib
 import re
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound
 from caveau.engines.ldap.directory import Directory
 from caveau.framework.clients.ldap.connection import DirectoryError, NoResponse
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound
 from caveau.tests.auth.directory import active_directory
 from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 from caveau.tests.support.peers import REFUSING_ADDRESS

@@ -4,7 +4,7 @@ import json
 from contextlib import nullcontext
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ListenerConfig
 from caveau.tests.server.harness import Server
 from cryptography import x509

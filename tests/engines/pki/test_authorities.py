@@ -7,9 +7,9 @@ from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.engines.pki import Pki, pem
 from caveau.framework.engine import Context
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.engines.pki import raw_der
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.support.tools import needs_cel
 
 CASES = [

@@ -6,8 +6,8 @@ import asyncio
 from datetime import UTC, datetime
 
 import pytest
+from caveau.common.errors import InvalidRequest, Unavailable
 from caveau.engines.pki import revocation_store
-from caveau.framework.errors import InvalidRequest, Unavailable
 from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import csr_parser
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.pki import raw_der
 from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509

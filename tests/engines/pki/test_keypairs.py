@@ -6,8 +6,8 @@ import asyncio
 import subprocess
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.certificates import check_config
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.tools import find
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 

@@ -6,11 +6,11 @@ import base64
 from contextlib import suppress
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import pem
 from caveau.engines.pki.keypairs import pkcs8
 from caveau.engines.pki.lenient_der import load_certificate, load_crl, read_request
 from caveau.engines.transit import Transit
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest
 
 from .conftest import YEAR, certificate
 from .test_issue_routes import csr

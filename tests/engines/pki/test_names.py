@@ -5,11 +5,11 @@ from __future__ import annotations
 from ipaddress import ip_address
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.pki.fields import NameFields
 from caveau.engines.pki.name_policy import check
 from caveau.engines.pki.names import Names, OtherName, email_address, host_name, requested_names
 from caveau.engines.pki.role_fields import ALLOW_ALL, RoleFields
-from caveau.framework.errors import InvalidRequest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec

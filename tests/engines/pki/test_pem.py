@@ -6,9 +6,9 @@ import base64
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import Pki
 from caveau.engines.pki.pem import encode
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.rsa_keys import RSA
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes

@@ -13,9 +13,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.pki import Pki
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.engines.conftest import Mount
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis import strategies as st

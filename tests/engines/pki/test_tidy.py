@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.pki import Pki
-from caveau.framework.errors import InvalidRequest
 from caveau.storage.prefix import PrefixView
 from cryptography import x509
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, UnsupportedOperation
+from caveau.common.errors import InvalidRequest, UnsupportedOperation
 
 
 async def test_invalid_settings_are_rejected(broker):

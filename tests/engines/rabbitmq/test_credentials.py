@@ -6,7 +6,7 @@ import asyncio
 from urllib.parse import quote
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.problems import abandoned_leases
 

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.rabbitmq import RabbitMq
-from caveau.framework.errors import InvalidRequest, NotFound
 
 FULL = {"configure": ".*", "write": ".*", "read": ".*"}
 

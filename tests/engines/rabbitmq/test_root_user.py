@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest
 from caveau.engines.rabbitmq.management import ManagementClient
-from caveau.framework.errors import CaveauError, InvalidRequest
 from caveau.tests.server.leaking import finishing_cases, lock_down, pending_cases, rotate_across
 
 

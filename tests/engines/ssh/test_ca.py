@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.ssh import Ssh
 from caveau.engines.ssh.keys import parse_private
-from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (

@@ -6,7 +6,7 @@ import base64
 from hashlib import sha256
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from cryptography.hazmat.primitives.serialization import SSHCertificateType, load_ssh_public_key
 
 from .conftest import EC, ED25519, RSA

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.adopting import adopt_mount
 from cryptography.hazmat.primitives.serialization import load_der_private_key, load_pem_public_key
 

@@ -7,9 +7,9 @@ import contextlib
 import json
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.rsa_keys import is_consistent
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.framework.errors import InvalidRequest, NotFound
 from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat

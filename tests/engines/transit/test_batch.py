@@ -3,8 +3,8 @@ from __future__ import annotations
 import itertools
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit import batch
-from caveau.framework.errors import InvalidRequest
 
 _A = "YQ=="
 

@@ -7,11 +7,11 @@ import re
 import secrets
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit.encryption import SymmetricCipher
 from caveau.engines.transit.encryption_routes import decrypt, encrypt, rewrap
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.engines.transit.named_key import Key, Version
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.formats.base64text import decode
 from cryptography.hazmat.primitives.asymmetric.padding import PKCS1v15
 from hypothesis import given, settings

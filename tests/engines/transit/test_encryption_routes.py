@@ -3,8 +3,8 @@ from __future__ import annotations
 import base64
 
 import pytest
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.framework.errors import InvalidRequest, PermissionDenied
 
 _AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.supports_convergent)
 _CIPHERS = [*_AEADS, "rsa-2048"]

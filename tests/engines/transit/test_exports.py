@@ -3,8 +3,8 @@ from __future__ import annotations
 import base64
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.framework.errors import InvalidRequest, NotFound
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.serialization import (
     load_der_private_key,

@@ -10,8 +10,8 @@ from dataclasses import replace
 from functools import cache, partial
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.transit import keytypes
-from caveau.framework.errors import InvalidRequest, NotFound
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa, x25519
 from cryptography.hazmat.primitives.keywrap import aes_key_wrap_with_padding

@@ -5,8 +5,8 @@ import secrets
 from pathlib import Path
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit import key_wrapping
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.rsa_keys import RSA as OWN
 from cryptography.hazmat.primitives.asymmetric import rsa
 from cryptography.hazmat.primitives.keywrap import aes_key_wrap_with_padding

@@ -4,8 +4,8 @@ import base64
 import re
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.engines.transit.keytypes import KEY_TYPES
-from caveau.framework.errors import InvalidRequest, NotFound
 
 _PAIRS = {name for name, kind in KEY_TYPES.items() if kind.family}
 

@@ -7,9 +7,9 @@ import hashlib
 import hmac
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit.keytypes import KEY_TYPES
 from caveau.engines.transit.macs import HASHES, compute_cmac, compute_hmac
-from caveau.framework.errors import InvalidRequest
 from cryptography.hazmat.primitives.ciphers.algorithms import AES
 from cryptography.hazmat.primitives.cmac import CMAC
 

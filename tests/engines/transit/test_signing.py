@@ -6,9 +6,9 @@ import base64
 import hashlib
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.transit import macs
 from caveau.engines.transit.signing import HASHES, NO_HASH, parse_scheme
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.support.rsa_keys import RSA
 from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa

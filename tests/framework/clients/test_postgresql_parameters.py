@@ -9,8 +9,8 @@ import subprocess
 
 import asyncpg
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.clients.postgresql_url import Url
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.postgresql import cluster

@@ -10,11 +10,11 @@ from urllib.parse import quote, urlencode
 
 import asyncpg
 import pytest
+from caveau.common.errors import InvalidRequest
+from caveau.common.trust import client_context
 from caveau.framework.clients import postgresql_url
 from caveau.framework.clients.postgresql_url import Url
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
-from caveau.framework.tls.trust import client_context
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.postgresql import Cluster

@@ -39,7 +39,7 @@ def test_retry_after_is_honoured(response, pauses):
 
 
 def test_retry_after_as_a_date(monkeypatch):
-    monkeypatch.setattr("caveau.framework.backoff.system_time", lambda: 1_800_000_000.0)
+    monkeypatch.setattr("caveau.common.backoff.system_time", lambda: 1_800_000_000.0)
     assert FakeClockRetries(8).all(429, formatdate(1_800_000_006, usegmt=True)) == [6]
 
 

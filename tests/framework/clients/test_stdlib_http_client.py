@@ -12,9 +12,9 @@ import threading
 
 import pytest
 import uvloop
+from caveau.common.trust import client_context
 from caveau.framework.clients.http_client import TransportError
 from caveau.framework.clients.stdlib_http_client import StdlibHttpClient
-from caveau.framework.tls.trust import client_context
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, http_response, serve_fixed_response, serve_json
 

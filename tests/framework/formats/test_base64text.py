@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.formats.base64text import decode, decode_text, decode_unpadded
 from caveau.tests.server.harness import Server
 from hypothesis import given

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.toolkit.schedules import Schedule
 
 # Expression, start, and the next three times in 2026 (UTC), as computed by robfig/cron v3.0.1 with the options of

@@ -8,8 +8,8 @@ from caveau.agent.template.serialization import parse_yaml
 from caveau.cli import dev_seed
 from caveau.cli.errors import CommandError
 from caveau.framework.formats.yamltext import loads
-from caveau.server.maintenance.apply.documents import parse
-from caveau.server.maintenance.apply.entry import ConfigFilesError
+from caveau.server.apply.documents import parse
+from caveau.server.apply.entry import ConfigFilesError
 
 
 @pytest.mark.parametrize(("text", "value"), [

@@ -6,8 +6,8 @@ import tempfile
 from pathlib import Path
 
 import pytest
+from caveau.common.trust import client_context, load_certificate_chain
 from caveau.engines.database.servers.mongodb import MongoDb
-from caveau.framework.tls.trust import client_context, load_certificate_chain
 from caveau.tests.server.conftest import CertificateAuthority
 
 

@@ -7,7 +7,7 @@ import contextlib
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import CaveauError, RateLimited
+from caveau.common.errors import CaveauError, RateLimited
 from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.interleaving import run_after

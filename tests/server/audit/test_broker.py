@@ -11,8 +11,8 @@ from typing import Any
 
 import orjson
 import pytest
+from caveau.common.errors import InvalidRequest, Sealed
 from caveau.framework import Response
-from caveau.framework.errors import InvalidRequest, Sealed
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.audit import AuditFailed, channel
 from caveau.server.audit.devices import ActiveDevice, Entry

@@ -11,7 +11,7 @@ import json
 import weakref
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 
 
 def salt(audited, path: str = "file/") -> bytes:

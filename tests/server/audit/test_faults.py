@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.server.telemetry.logs.logs import rotated_files
+from caveau.common.logs.logs import rotated_files
 from caveau.tests.server.running import ServerProcess, port_of
 from caveau.tests.support.waiting import until
 

@@ -7,9 +7,9 @@ import subprocess
 import threading
 
 import pytest
+from caveau.common.logs.logs import rotated_files
 from caveau.server.audit import page_cache
 from caveau.server.audit.file import FileDevice
-from caveau.server.telemetry.logs.logs import rotated_files
 
 
 @pytest.fixture

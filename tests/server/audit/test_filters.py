@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.formats.filters import apply_exclusions, compile_filter, parse_exclusions
 from caveau.server.audit.devices import Entry
 from caveau.server.config import AuditConfig

@@ -5,8 +5,8 @@ from __future__ import annotations
 import base64
 
 import pytest
-from caveau.framework.errors import InvalidRequest
-from caveau.server.telemetry.logs.log_levels import TRACE
+from caveau.common.errors import InvalidRequest
+from caveau.common.logs.log_levels import TRACE
 from caveau.tests.server.identity.oidc.conftest import provider  # noqa: F401 - a fixture
 from caveau.tests.server.overhttp import serving
 from caveau.tests.support.waiting import eventually

@@ -6,7 +6,7 @@ import asyncio
 import os
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 
 PATH = "sys/internal/audit/readers"
 

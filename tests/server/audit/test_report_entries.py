@@ -4,7 +4,7 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.audit.anomalies.access import parse
 from caveau.server.wiring.role import _audit_peer_unseal
 from caveau.tests.server.harness import Server

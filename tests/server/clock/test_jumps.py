@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.framework.clock import FakeClock, parse_rfc3339
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.clock import FakeClock, parse_rfc3339
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.framework.totp import decode_key, hotp
 from caveau.server.access.tokens.entry import TokenEntry
 from caveau.server.clock.server_clock import SETTLE_SECONDS, ServerClock

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from unittest import mock
 
 import pytest
-from caveau.framework.clock import JUMP_SECONDS, FakeClock, as_clock
+from caveau.common.clock import JUMP_SECONDS, FakeClock, as_clock
 from caveau.server.clock.server_clock import CONFIRM_COMMAND, SETTLE_SECONDS, ClockRecord, ServerClock
 
 DAY = 86400.0

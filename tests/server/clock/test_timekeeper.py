@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import AsyncMock, Mock
 
 import pytest
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.server.clock.server_clock import ClockRecord, ServerClock
 from caveau.server.clock.timekeeper import Timekeeper
 from caveau.tests.support.waiting import eventually

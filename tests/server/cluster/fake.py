@@ -7,7 +7,7 @@ import contextlib
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
-from caveau.framework.errors import OutcomeUnknown
+from caveau.common.errors import OutcomeUnknown
 from caveau.framework.storage import Batch
 from caveau.server.cluster.port import NodeInfo
 from caveau.server.cluster.request_forwarder import FORWARDED_LISTENER

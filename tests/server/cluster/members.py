@@ -10,8 +10,8 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 
 from aiohttp import web
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import CaveauError
+from caveau.common.clock import FakeClock
+from caveau.common.errors import CaveauError
 from caveau.framework.metrics import Metrics
 from caveau.server.cluster.admission import JoinRequest, create_join_token
 from caveau.server.cluster.cluster import Cluster

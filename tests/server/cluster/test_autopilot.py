@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest
 from caveau.server.cluster.addresses import MemberAddresses
 from caveau.server.cluster.admission import NODE_PREFIX
 from caveau.server.cluster.autopilot import Autopilot, AutopilotSettings

@@ -7,8 +7,8 @@ import time
 from dataclasses import replace
 
 import pytest
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest, StoreError, Unavailable
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, StoreError, Unavailable
 from caveau.framework.tls.certificates import new_key
 from caveau.server.cluster import proof
 from caveau.server.cluster.admission import NODE_PREFIX, JoinRequest

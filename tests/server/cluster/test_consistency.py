@@ -6,11 +6,11 @@ import asyncio
 import gc
 
 import pytest
-from caveau.framework.concurrency.tasks import cancel_and_wait
-from caveau.framework.errors import (
+from caveau.common.errors import (
     StoreUnreachable,
     Unavailable,
 )
+from caveau.framework.concurrency.tasks import cancel_and_wait
 from caveau.server.cluster.consistency import Consistency
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 from typing import Any
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.joining import JoinClient, Joiner

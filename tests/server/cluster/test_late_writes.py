@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.clock import SystemClock
+from caveau.common.clock import SystemClock
 from caveau.server.http.accept_queue import AcceptQueue
 from caveau.server.http.listening_sockets import BACKLOG
 from caveau.storage.raft.interface import MembershipRefused, NotLeader

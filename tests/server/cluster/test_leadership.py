@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     CorruptEntry,
     Sealed,
     StoreUnreachable,

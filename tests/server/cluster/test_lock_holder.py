@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import StoreUnreachable
+from caveau.common.errors import StoreUnreachable
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.tests.server.harness import Server

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager, closing, suppress
 
 import aiohttp
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.cluster.port import FORWARD_ALPN, UNSEAL_ALPN
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually

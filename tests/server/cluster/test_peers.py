@@ -8,7 +8,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.cluster.store import ClusterStore
 from caveau.storage.raft.interface import Server
 from caveau.storage.sqlite import SqliteStore

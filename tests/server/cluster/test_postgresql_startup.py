@@ -26,7 +26,7 @@ SELF_INITIALIZATION = f"""
 # A real outage cannot be timed to begin between two reads. This wrapper fails the first reads of each key instead.
 FAILING_READS = """
 import collections, runpy, sys
-from caveau.framework.errors import StoreUnreachable
+from caveau.common.errors import StoreUnreachable
 from caveau.storage.postgresql.shared_store import SharedStore
 
 real_get, reads, failures = SharedStore.get, collections.Counter(), int(sys.argv[1])

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown
+from caveau.common.errors import OutcomeUnknown
 from caveau.framework.storage import Batch
 from caveau.server.seal.rekey import Rekey
 from caveau.server.seal.root_key import STORED_ROOT

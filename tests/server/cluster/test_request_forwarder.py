@@ -6,7 +6,7 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework.errors import StoreError, Unavailable
+from caveau.common.errors import StoreError, Unavailable
 from caveau.server.cluster.request_forwarder import RequestForwarder
 from caveau.server.config import ListenerConfig
 from caveau.server.http.head_cache import HeadCache

@@ -6,7 +6,7 @@ import asyncio
 from itertools import count
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.raft.interface import Listener, MembershipRefused, Server
 from caveau.storage.raft.transport.base import is_on_replication_stream
 from caveau.tests.support.problems import appears

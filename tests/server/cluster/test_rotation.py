@@ -7,7 +7,7 @@ import time
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.cluster.certificates import CA_KEY, ClusterCa, TlsContexts
 from caveau.server.cluster.port import HELLO
 from caveau.storage.raft.interface import NotLeader

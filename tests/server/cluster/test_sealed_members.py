@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import Unavailable
+from caveau.common.errors import Unavailable
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.waiting import eventually

@@ -7,14 +7,14 @@ from collections.abc import Awaitable, Callable
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import Unavailable
+from caveau.common.clock import FakeClock
+from caveau.common.errors import Unavailable
 from caveau.framework.problems import Problems
 from caveau.server.cluster import joining
 from caveau.server.cluster.certificates import CA_KEY
 from caveau.server.cluster.joining import Joiner
 from caveau.server.cluster.rotation import CaRotation, ClusterCa
-from caveau.server.maintenance.snapshots.records import CONFIG_PREFIX
+from caveau.server.snapshots.records import CONFIG_PREFIX
 from caveau.storage.barrier import KEYRING
 from caveau.tests.server.cluster.fake import Node, cluster
 from caveau.tests.support.waiting import eventually

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.cluster.settings import JoinTarget, Settings
 
 

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import orjson
 import pytest
-from caveau.framework.errors import NotActive, StoredByNewer, StoreError
+from caveau.common.errors import NotActive, StoredByNewer, StoreError
 from caveau.server.access.tokens.token_trees import FRONTIER_PREFIX
 from caveau.server.cluster import leadership
 from caveau.server.http.replication_state import Index

@@ -18,14 +18,14 @@ from typing import Any
 import orjson
 import pytest
 import yaml
-from caveau.framework.errors import CaveauError, NeedsLeader, UnsupportedPath
+from caveau.common.errors import CaveauError, NeedsLeader, UnsupportedPath
 from caveau.framework.formats.jsontext import dumps
 from caveau.framework.routes import Route
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.cluster.standby_routing import can_standby_handle
+from caveau.tests.server.apply.applying import ApplyHarness
+from caveau.tests.server.apply.conftest import everything as everything
 from caveau.tests.server.cluster.fake import Cluster, Node, cluster
-from caveau.tests.server.maintenance.apply.applying import ApplyHarness
-from caveau.tests.server.maintenance.apply.conftest import everything as everything
 from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 
 pytestmark = [pytest.mark.heavy, pytest.mark.simulated]

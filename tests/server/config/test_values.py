@@ -5,7 +5,7 @@ from __future__ import annotations
 from ipaddress import ip_network
 
 import pytest
-from caveau.framework.formats.hcl import parse
+from caveau.common.formats.hcl import parse
 from caveau.server.config import values
 
 

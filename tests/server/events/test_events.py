@@ -7,7 +7,7 @@ import asyncio
 import aiohttp
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.audit.anomalies.detector import Finding
 from caveau.server.events import subscription
 from caveau.server.namespaces import events

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 from urllib.parse import quote
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.config import ListenerConfig
 from caveau.server.http.client_socket import address_of
 from caveau.server.http.forwarded import client_address, client_certificates

@@ -9,10 +9,10 @@ from collections.abc import AsyncIterator, Awaitable
 from dataclasses import replace
 
 import pytest
+from caveau.common.logs.logs import StandardFormat
 from caveau.framework import Response
 from caveau.framework.formats.jsontext import dumps
 from caveau.framework.storage import Batch
-from caveau.server.telemetry.logs.logs import StandardFormat
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving

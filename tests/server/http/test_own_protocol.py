@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, NoParams, Request, Response, head, read, update
-from caveau.framework.errors import InvalidRequest
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable
 from caveau.tests.server.overhttp import serving

@@ -6,8 +6,8 @@ import json
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.identity.records import name_key
+from caveau.common.errors import InvalidRequest, PermissionDenied
+from caveau.server.identity.store.records import name_key
 from caveau.server.mounts.mounts import NOT_CHOSEN, MountEntry
 from caveau.tests.server.harness import enable
 from cryptography.hazmat.primitives.asymmetric import ec

@@ -7,13 +7,13 @@ from contextlib import asynccontextmanager
 from functools import partial
 
 import pytest
-from caveau.framework.errors import DamagedEntry, PermissionDenied
+from caveau.common.errors import DamagedEntry, PermissionDenied
 from caveau.tests.server.damaging import damage
-from caveau.tests.server.identity import test_credentials
 from caveau.tests.server.identity.accounts import allow, log_in
-from caveau.tests.server.identity.test_credentials import ENTITY, FOR_EACH_USER, Event, User, works
-from caveau.tests.server.identity.test_machines import redeem, session
-from caveau.tests.server.maintenance.integrity.test_damaged_entries import repair, verify
+from caveau.tests.server.identity.credentials import test_credentials
+from caveau.tests.server.identity.credentials.test_credentials import ENTITY, FOR_EACH_USER, Event, User, works
+from caveau.tests.server.identity.machines.test_routes import redeem, session
+from caveau.tests.server.repair.test_damaged_entries import repair, verify
 
 server, new_server = test_credentials.server, test_credentials.new_server
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.server.access.expiry.lease_index import escape
 from caveau.server.access.leases.leases import token_leases_prefix
 from caveau.tests.server.damaging import forget

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
-from caveau.server.identity import offboarding, store, users
+from caveau.common.errors import InvalidRequest, NotFound
+from caveau.server.identity.store import store
+from caveau.server.identity.users import offboarding
+from caveau.server.identity.users import routes as users
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import add_user, allow, log_in
 from caveau.tests.server.leasing import issue_lease

@@ -7,8 +7,8 @@ from dataclasses import replace
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
-from caveau.server.identity import directory
+from caveau.common.errors import InvalidRequest, PermissionDenied
+from caveau.server.identity.store import directory
 from caveau.tests.server.harness import SlowStore
 from caveau.tests.server.identity.conftest import IdentityServer
 

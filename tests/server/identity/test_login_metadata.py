@@ -7,7 +7,7 @@ from contextlib import suppress
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.access.tokens.entry import ALIAS_METADATA
 from caveau.tests.server.harness import Server

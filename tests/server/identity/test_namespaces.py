@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.common.errors import NotFound
 
 
 @pytest.fixture

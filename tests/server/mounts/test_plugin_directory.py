@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
 )
 from caveau.server.mounts.catalog import CatalogEntry, PluginRegistration

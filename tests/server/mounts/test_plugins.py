@@ -3,7 +3,7 @@ from __future__ import annotations
 from importlib.metadata import EntryPoint
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.mounts import plugins
 
 

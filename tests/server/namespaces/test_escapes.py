@@ -7,7 +7,7 @@ import contextlib
 import re
 
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.tests.server import leasing
 from caveau.tests.server.harness import Server
 

@@ -14,7 +14,7 @@ import re
 from typing import Any
 
 import pytest
-from caveau.framework.errors import CaveauError
+from caveau.common.errors import CaveauError
 from caveau.tests.server.harness import Server
 
 pytestmark = pytest.mark.heavy

@@ -6,6 +6,7 @@ import asyncio
 from typing import Annotated, Any
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied, Unavailable
 from caveau.framework import (
     Engine,
     Field,
@@ -22,7 +23,6 @@ from caveau.framework import (
     revoke,
     update,
 )
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied, Unavailable
 from caveau.server.access.requests import uncancelled
 from caveau.server.mounts.mounts import MountEntry
 from caveau.storage.inmem import InmemStore

@@ -8,7 +8,7 @@ from functools import partial
 from unittest.mock import AsyncMock, patch
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     CorruptEntry,
     InvalidRequest,
     NotFound,

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import UnsupportedPath
+from caveau.common.errors import UnsupportedPath
 from caveau.server.mounts import plugins
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt_mount

@@ -6,7 +6,7 @@ import asyncio
 from unittest.mock import create_autospec
 
 import pytest
-from caveau.framework.errors import DamagedEntry, InvalidRequest, StoreError
+from caveau.common.errors import DamagedEntry, InvalidRequest, StoreError
 from caveau.server.mounts.layout import ROOT
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.mount_points import MountPoints

@@ -6,10 +6,10 @@ import ssl
 from unittest.mock import patch
 
 import pytest
-from caveau.framework import Request
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
 )
+from caveau.framework import Request
 from caveau.server.access.requests.quotas import LeaseCount
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.damaging import damage

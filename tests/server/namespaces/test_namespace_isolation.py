@@ -16,7 +16,7 @@ from dataclasses import dataclass, field
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.tests.server.harness import Server, SlowStore
 
 pytestmark = pytest.mark.heavy

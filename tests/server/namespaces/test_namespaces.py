@@ -7,7 +7,7 @@ from functools import partial
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied, StoreError, Unavailable
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied, StoreError, Unavailable
 from caveau.server.mounts.layout import ROOT
 from caveau.tests.server.harness import Server, SlowStore
 

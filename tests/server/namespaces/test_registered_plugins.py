@@ -10,7 +10,7 @@ import signal
 from contextlib import suppress
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, Unavailable
+from caveau.common.errors import CaveauError, InvalidRequest, Unavailable
 from caveau.server.mounts import catalog
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server

@@ -6,7 +6,7 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
 from caveau.storage.prefix import PrefixView
 from caveau.tests.server.harness import Server
 

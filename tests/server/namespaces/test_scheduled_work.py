@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import AsyncMock
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     CaveauError,
     NotFound,
 )

@@ -7,7 +7,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import Sealed
+from caveau.common.errors import Sealed
 from caveau.server.access.requests.request import LogicalRequest
 
 

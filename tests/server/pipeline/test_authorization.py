@@ -5,8 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework import Params, Response
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.framework.params import PageParams
 from caveau.server.access.requests.control_group import NeedsApproval
 from caveau.server.access.requests.request import CoreRequest, LogicalRequest, Outcome

@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
 from caveau.server.mounts import plugins
 from caveau.server.pipeline import resolution
 from caveau.server.sys import moves

@@ -9,7 +9,7 @@ import re
 from contextvars import ContextVar
 
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.framework.routes import captures
 from caveau.server.mounts import plugins
 from caveau.storage.store import Store, Transaction

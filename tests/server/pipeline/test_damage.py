@@ -1,7 +1,7 @@
 """Requests that read a damaged entry."""
 
 import pytest
-from caveau.framework.errors import DamagedEntry
+from caveau.common.errors import DamagedEntry
 from caveau.tests.server.damaging import damage
 
 

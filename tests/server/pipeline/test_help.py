@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import UnsupportedPath
+from caveau.common.errors import UnsupportedPath
 from caveau.framework.toolkit.hosted import HostedEngine
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import enable

@@ -6,9 +6,9 @@ import asyncio
 import logging
 
 import pytest
-from caveau.framework.errors import PermissionDenied, Sealed
+from caveau.common.errors import PermissionDenied, Sealed
 from caveau.server.access.requests.request import CoreRequest
-from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, put, save, value
+from caveau.tests.server.snapshots.snapshotting import on_disk, put, save, value
 
 pytestmark = pytest.mark.heavy
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from base64 import b64encode
 
 import pytest
+from caveau.common.errors import CaveauError
 from caveau.framework import Auth, Engine, NoParams, Request, Response, read, update
-from caveau.framework.errors import CaveauError
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import Server, enable
 

@@ -6,7 +6,7 @@ import asyncio
 import json
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 
 LOCK, UNLOCK = "sys/namespaces/api-lock/lock", "sys/namespaces/api-lock/unlock"
 TOTP = "identity/mfa/method/totp"

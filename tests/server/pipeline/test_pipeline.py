@@ -6,8 +6,7 @@ import asyncio
 
 import orjson
 import pytest
-from caveau.framework import Engine, NoParams, read
-from caveau.framework.errors import (
+from caveau.common.errors import (
     CaveauError,
     InvalidRequest,
     NotFound,
@@ -17,6 +16,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from caveau.framework import Engine, NoParams, read
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.storage.inmem import InmemStore
 from caveau.tests.server.harness import Server, SlowStore

@@ -6,7 +6,7 @@ import asyncio
 import re
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied, PreconditionFailed
+from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied, PreconditionFailed
 from caveau.server.mounts import plugins
 from caveau.tests.server.access.requests.test_control_group import People, assert_held, authorize, unwrap
 from caveau.tests.server.harness import Server, SlowStore

@@ -5,7 +5,7 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import PermissionDenied, Unavailable
+from caveau.common.errors import PermissionDenied, Unavailable
 from caveau.server.access.requests.request import LogicalRequest, Outcome
 from caveau.server.pipeline.token_uses import TokenUses
 from caveau.tests.server import leasing

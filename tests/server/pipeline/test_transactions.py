@@ -6,8 +6,8 @@ import asyncio
 from unittest.mock import Mock
 
 import pytest
+from caveau.common.errors import DamagedEntry, NeedsLeader, PermissionDenied, Sealed
 from caveau.framework import Engine, NoParams, update
-from caveau.framework.errors import DamagedEntry, NeedsLeader, PermissionDenied, Sealed
 from caveau.server.access.requests.subrequests import Subrequests
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.pipeline.damage import may_replace

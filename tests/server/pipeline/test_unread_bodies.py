@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import PermissionDenied, Unavailable, UnsupportedPath
+from caveau.common.errors import PermissionDenied, Unavailable, UnsupportedPath
 from caveau.server.access.requests.request import LogicalRequest
 
 

@@ -11,8 +11,8 @@ from dataclasses import replace
 import hvac
 import orjson
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import CaveauError, PermissionDenied, UnsupportedPath
+from caveau.common.clock import FakeClock
+from caveau.common.errors import CaveauError, PermissionDenied, UnsupportedPath
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ConfigError, ServerConfig, check, load
 from caveau.server.core import Core

@@ -7,8 +7,8 @@ import gc
 import weakref
 
 import pytest
+from caveau.common.host import memory
 from caveau.framework import recent_cache
-from caveau.framework.host import memory
 from caveau.framework.metrics import INTERVAL
 from caveau.server.access.policy import policies
 from caveau.server.access.tokens.entry import TokenEntry

@@ -18,7 +18,7 @@ UNUSED = """
     caveau.auth caveau.clouds caveau.framework.help
     caveau.storage.raft caveau.storage.repair.salvage caveau.storage.snapshots
     caveau.server.audit.entry caveau.server.cluster.leadership caveau.server.events caveau.server.http.ui.files
-    caveau.server.identity.grants caveau.server.identity.mfa.login caveau.server.identity.oidc
+    caveau.server.identity.grants caveau.server.identity.mfa.login caveau.server.identity.oidc.routes
     caveau.server.identity.passkeys caveau.server.offline caveau.server.process.workers
     caveau.server.sys.counters caveau.server.sys.host caveau.server.sys.plugins caveau.server.sys.policies
 """

@@ -10,7 +10,7 @@ import sys
 import hvac
 import psutil
 import pytest
-from caveau.framework.host import swap
+from caveau.common.host import swap
 from caveau.server.http import listeners
 from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server, server_at
 from caveau.tests.support.waiting import until
@@ -28,7 +28,7 @@ SERVER = """
 import os, sys
 from pathlib import Path
 from caveau.cli.main import main
-from caveau.framework.host import swap
+from caveau.common.host import swap
 machine = Path(sys.argv.pop(1))
 swap._SWAPS, swap._CGROUP_ROOT = machine / "swaps", machine
 (machine / "pid").write_text(str(os.getpid()))
@@ -126,7 +126,7 @@ def test_only_swap_that_can_reach_a_disk_needs_locking(files, is_exposed, tmp_pa
 
 FREE_BUFFERS = """
 import sys, psutil
-from caveau.framework.host import heap, swap
+from caveau.common.host import heap, swap
 
 assert sys.argv[1] == "unlocked" or swap.lock_memory()
 before = psutil.Process().memory_info().rss

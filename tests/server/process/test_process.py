@@ -23,11 +23,11 @@ import hvac
 import pytest
 from caveau.cli.main import main
 from caveau.server.config import ServerConfig, StorageConfig
-from caveau.server.process import migration
-from caveau.server.process.dev import CERT_FILE
-from caveau.server.process.dev_certificates import write_certificates
+from caveau.server.process.dev.certificates import write_certificates
+from caveau.server.process.dev.dev import CERT_FILE
 from caveau.server.process.os_integration import pid_file
 from caveau.server.process.parts import make_store
+from caveau.storage.migration_marker import MARKER_KEY
 from caveau.tests.server.running import ServerProcess, port_of
 from cryptography import x509
 
@@ -557,7 +557,7 @@ def test_a_partially_migrated_store_is_rejected(fail, tmp_path, kind):
         await store.open()
         if kind == "raft":
             await store.bootstrap("127.0.0.1:8201")
-        await store.commit({migration.MARKER_KEY: b"{}"})
+        await store.commit({MARKER_KEY: b"{}"})
         await store.close()
 
     asyncio.run(half())

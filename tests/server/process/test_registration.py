@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau import VAULT_VERSION
-from caveau.framework.host import pod
+from caveau.common.host import pod
 from caveau.server.config import RegistrationConfig, load
 from caveau.server.process import registration
 from caveau.server.process.registration import Registration

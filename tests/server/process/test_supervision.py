@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import Sealed, StoreError
 from caveau.framework.concurrency import tasks
-from caveau.framework.errors import Sealed, StoreError
 from caveau.server.process import supervision
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.log import commands

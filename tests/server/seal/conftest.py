@@ -10,7 +10,7 @@ from typing import Any, ClassVar, Self
 
 import pysequoia
 import pytest
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.framework.storage import Physical
 from caveau.server.seal.generate_root import GenerateRoot
 from caveau.server.seal.init import initialize

@@ -2,7 +2,7 @@
 
 from contextlib import suppress
 
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.barrier import KEYRING, Barrier
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seal_keys import STORED_ROOT

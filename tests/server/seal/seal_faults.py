@@ -11,7 +11,7 @@ import itertools
 import logging
 from types import SimpleNamespace
 
-from caveau.framework.errors import CaveauError, StoreError
+from caveau.common.errors import CaveauError, StoreError
 from caveau.server.seal.root_key import RECOVERY_KEY, STORED_ROOT
 from caveau.server.sys.seal import SealRoutes
 from caveau.storage.inmem import InmemStore

@@ -5,7 +5,7 @@ from __future__ import annotations
 from uuid import UUID
 
 import pytest
-from caveau.framework.errors import InvalidRequest, OutcomeUnknown
+from caveau.common.errors import InvalidRequest, OutcomeUnknown
 from caveau.server.seal.generate_root import decode_token, encode_token
 
 

@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable, Iterator
 from typing import Any
 
 import pytest
-from caveau.framework.errors import CaveauError
+from caveau.common.errors import CaveauError
 from caveau.server.seal.generate_root import decode_token, to_openbao_format
 from caveau.server.seal.init import init_status, initialize
 from caveau.server.seal.rekey import rotate_status

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.seal.generate_root import OTP_LENGTH, decode_token, encode_token, to_openbao_format
 from hypothesis import given
 from hypothesis import strategies as st

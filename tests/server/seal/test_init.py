@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.seal.init import ExistingKey, init_status, initialize
 from caveau.server.seal.shares import ShareConfig
 

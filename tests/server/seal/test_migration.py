@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.server.seal.root_key import STORED_ROOT
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import WrongSealKey

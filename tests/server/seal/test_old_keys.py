@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage import handover
 from caveau.storage.barrier import HANDOVER, WrongRootKey
 from caveau.storage.inmem import InmemStore

@@ -6,7 +6,7 @@ import asyncio
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown
+from caveau.common.errors import OutcomeUnknown
 from caveau.server.seal import rotation
 from caveau.server.seal.root_key import STORED_ROOT
 from caveau.storage.barrier import Barrier

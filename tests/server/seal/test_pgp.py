@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import rotate_status
 from caveau.storage import pgp

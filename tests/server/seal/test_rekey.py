@@ -9,7 +9,7 @@ from collections.abc import Awaitable
 from typing import Any
 
 import pytest
-from caveau.framework.errors import InvalidRequest, OutcomeUnknown, Sealed, StoreError, StoreUnreachable
+from caveau.common.errors import InvalidRequest, OutcomeUnknown, Sealed, StoreError, StoreUnreachable
 from caveau.framework.storage import Batch
 from caveau.server.seal.init import initialize
 from caveau.server.seal.rekey import Rekey, rotate_status

@@ -6,8 +6,8 @@ import json
 from dataclasses import replace
 
 import pytest
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest, Sealed, StoreError, Unavailable
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.server.seal.init import initialize
 from caveau.server.seal.root_key import RECOVERY_KEY, SEAL_CONFIG, SHAMIR_KEY, STORED_ROOT, WrongShares
 from caveau.server.seal.shares import ShareConfig

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, Sealed
+from caveau.common.errors import InvalidRequest, Sealed
 from caveau.server.seal.rotation import configure_rotation, key_status, maintain, rotate, rotation_config
 from caveau.storage.seals.shamir import ShamirSeal
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StorageDamaged, StoreError, StoreUnreachable
+from caveau.common.errors import InvalidRequest, StorageDamaged, StoreError, StoreUnreachable
 from caveau.storage.barrier import WrongRootKey
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import WrongSealKey

@@ -9,7 +9,7 @@ import re
 
 import pytest
 from caveau import __version__
-from caveau.framework.errors import AlreadyInitialized, InvalidRequest, Sealed, StoreError, Unavailable
+from caveau.common.errors import AlreadyInitialized, InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.server.seal import unseal
 from caveau.server.seal.root_key import SEAL_CONFIG, STORED_ROOT
 from caveau.storage.inmem import InmemStore

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 from cryptography import x509
 

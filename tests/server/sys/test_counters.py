@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import NotFound, PermissionDenied, UnsupportedPath
+from caveau.common.errors import NotFound, PermissionDenied, UnsupportedPath
 from caveau.server.sys import counters
 from caveau.tests.server.harness import Server
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import NotFound, UnsupportedPath
+from caveau.common.errors import NotFound, UnsupportedPath
 
 
 async def test_features_are_listed(server):

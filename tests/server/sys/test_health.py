@@ -8,7 +8,7 @@ import re
 
 import pytest
 from caveau import __version__
-from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed
+from caveau.common.errors import InvalidRequest, PermissionDenied, Sealed
 from caveau.tests.server.harness import Server
 
 CODES = {"activecode": "210", "standbycode": "211", "sealedcode": "212", "uninitcode": "213"}

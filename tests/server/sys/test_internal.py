@@ -6,7 +6,7 @@ import re
 
 import orjson
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.framework.formats.jsontext import dumps
 from caveau.server.process.edge.rendering import render
 from caveau.tests.server.harness import Server

@@ -6,7 +6,7 @@ from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
 )
 from caveau.server.access.requests.request import CoreRequest, LogicalRequest

@@ -7,10 +7,10 @@ import json
 import logging
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
+from caveau.common.logs import log_levels
+from caveau.common.logs.logs import StandardFormat
 from caveau.server.telemetry import monitor
-from caveau.server.telemetry.logs import log_levels
-from caveau.server.telemetry.logs.logs import StandardFormat
 from caveau.tests.server.overhttp import serving
 
 LOG = logging.getLogger("caveau.server.core")

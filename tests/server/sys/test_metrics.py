@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied
+from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.framework.metrics import value
 from caveau.server.access.requests.request import InFlightRequest
 from caveau.server.config.model import TelemetryConfig

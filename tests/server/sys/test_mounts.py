@@ -8,8 +8,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework import Response
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
     NotFound,
     StoreError,
@@ -18,6 +17,7 @@ from caveau.framework.errors import (
     UnsupportedOperation,
     UnsupportedPath,
 )
+from caveau.framework import Response
 from caveau.server.mounts import plugins
 from caveau.server.mounts.mounts import Router
 from caveau.server.sys.mounts import enable_request_bodies

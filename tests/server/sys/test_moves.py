@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, RateLimited
 from caveau.server.sys import moves
 from caveau.tests.server.harness import Server
 

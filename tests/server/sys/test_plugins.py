@@ -9,14 +9,14 @@ from unittest.mock import Mock, patch
 
 import orjson
 import pytest
-from caveau.framework import Context
-from caveau.framework.errors import (
+from caveau.common.errors import (
     CaveauError,
     InvalidRequest,
     NotFound,
     Unavailable,
     UnsupportedOperation,
 )
+from caveau.framework import Context
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.registered_plugins import HostedEngine, OutOfService
 from caveau.server.sys import plugins

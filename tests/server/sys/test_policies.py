@@ -7,7 +7,7 @@ import base64
 
 import orjson
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
     NotFound,
     PermissionDenied,

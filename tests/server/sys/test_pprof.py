@@ -6,7 +6,7 @@ import asyncio
 import threading
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.server.telemetry import profiles
 from caveau.tests.server.overhttp import serving
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import contextlib
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.server.access.requests.quotas import Quotas
 from caveau.server.sys import quotas as quotas_module
 

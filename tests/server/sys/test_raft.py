@@ -8,8 +8,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest, PermissionDenied, Sealed, UnsupportedPath
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest, PermissionDenied, Sealed, UnsupportedPath
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.cluster.proof import parse_token
 from caveau.server.cluster.store import ClusterStore

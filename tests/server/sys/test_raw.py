@@ -6,7 +6,7 @@ import base64
 import gzip
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
 from caveau.server.sys import raw
 from caveau.tests.server.harness import Server
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedPath
+from caveau.common.errors import InvalidRequest, NotFound, UnsupportedPath
 from caveau.tests.server.harness import Server
 
 SHA = "5e" * 32

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.requests.request import LogicalRequest
 from caveau.server.config import ServerConfig
 from caveau.server.core import Core

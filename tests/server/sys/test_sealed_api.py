@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied, Unavailable
+from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied, Unavailable
 from caveau.server.wiring.sealed_api import RoutesWhileSealed
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving

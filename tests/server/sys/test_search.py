@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, NeedsLeader
+from caveau.common.errors import InvalidRequest, NeedsLeader
 from caveau.server.mounts.route_groups import route_group
 from caveau.server.sys.search import SearchRoutes
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from caveau.server.access.requests import sent_links
 from caveau.tests.server.harness import Server
 

@@ -6,7 +6,7 @@ import base64
 import hashlib
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.toolkit.tools import HASHES, MAX_RANDOM_BYTES
 
 

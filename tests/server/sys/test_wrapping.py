@@ -7,7 +7,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
+from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied
 from caveau.tests.server.harness import Server, SlowStore
 
 SECRET = {"user": "u", "password": "p"}

@@ -7,8 +7,8 @@ import threading
 from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
-from caveau.framework.errors import PermissionDenied
-from caveau.framework.host.optional_packages import MissingExtra
+from caveau.common.errors import PermissionDenied
+from caveau.common.host.optional_packages import MissingExtra
 from caveau.server.config import ServerConfig, TelemetryConfig
 from caveau.server.telemetry.tracing import Tracing, tracing
 from caveau.tests.server.harness import Server

@@ -7,7 +7,7 @@ import runpy
 from collections import Counter
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, UnsupportedPath
+from caveau.common.errors import CaveauError, InvalidRequest, UnsupportedPath
 from caveau.server.mounts.route_groups import load_group
 from caveau.server.wiring.engines import IdentityEngine, System
 from caveau.tests.kernel.declaration import ROOT

@@ -6,18 +6,18 @@ from collections.abc import Sequence
 from dataclasses import fields, replace
 
 import pytest
+from caveau.common.errors import CaveauError, NotFound
 from caveau.framework import Auth, Lease, Response
-from caveau.framework.errors import CaveauError, NotFound
 from caveau.server.access.requests.request import ParentRequest
 from caveau.server.access.requests.subrequests import Subrequests
 from caveau.server.identity.mfa.methods import MethodRoutes
-from caveau.server.identity.oidc import OidcRoutes
+from caveau.server.identity.oidc.routes import OidcRoutes
 from caveau.server.mounts.route_groups import GroupEntry, load_group, route_group
+from caveau.server.problems.routes import ProblemRoutes
 from caveau.server.sys.capabilities import CapabilityRoutes
 from caveau.server.sys.counters import CounterRoutes
 from caveau.server.sys.features import FeatureRoutes
 from caveau.server.sys.intents import IntentRoutes
-from caveau.server.sys.problems import ProblemRoutes
 from caveau.server.sys.who_can import WhoCanRoutes
 from caveau.server.wiring.scope import Scope
 from caveau.server.wiring.services import services_of

@@ -7,7 +7,7 @@ import asyncio
 import asyncpg
 import orjson
 import pytest
-from caveau.framework.errors import OutcomeUnknown, StoreError
+from caveau.common.errors import OutcomeUnknown, StoreError
 from caveau.storage.postgresql import lease_writer
 from caveau.storage.postgresql.cluster_rows import LEASE_KEY, Lease
 from caveau.storage.postgresql.commits import CommitStatements

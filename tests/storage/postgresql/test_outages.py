@@ -7,7 +7,7 @@ import contextlib
 
 import asyncpg
 import pytest
-from caveau.framework.errors import StoreUnreachable
+from caveau.common.errors import StoreUnreachable
 from caveau.storage.postgresql import coordinator, follower, read_pool, sessions
 from caveau.storage.postgresql import store as store_module
 from caveau.storage.postgresql.store import PostgresqlStore

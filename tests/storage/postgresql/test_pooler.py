@@ -7,8 +7,8 @@ import contextlib
 
 import asyncpg
 import pytest
+from caveau.common.errors import StoreError
 from caveau.framework.clients.postgresql_url import Url
-from caveau.framework.errors import StoreError
 from caveau.storage.postgresql import pooler as pooler_module
 from caveau.storage.postgresql.sessions import Sessions
 from caveau.storage.postgresql.store import PostgresqlStore

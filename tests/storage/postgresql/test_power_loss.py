@@ -15,7 +15,7 @@ from caveau.tests.support.tools import require_namespaces
 NEAR, FAR = "192.0.2.1", "192.0.2.2"  # RFC 5737
 _SERVER = """
 import asyncio, sys
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.postgresql.shared_store import SharedStore
 
 async def main():

@@ -15,7 +15,7 @@ def test_a_login_that_pgbouncer_rejects_is_described_as_such():
 
 
 async def test_rejected_logins_are_repeated_ever_more_rarely(postgresql, psql, database, monkeypatch):
-    monkeypatch.setattr("caveau.framework.backoff._JITTER_FRACTION", 0)
+    monkeypatch.setattr("caveau.common.backoff._JITTER_FRACTION", 0)
     now, logins, connect = 0.0, [], asyncpg.connect
     monkeypatch.setattr(sessions, "monotonic", lambda: now)
     monkeypatch.setattr(asyncpg, "connect", lambda *args, **options: logins.append(now) or connect(*args, **options))

@@ -7,7 +7,7 @@ import contextlib
 import threading
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown, StoreError, StoreInUse
+from caveau.common.errors import OutcomeUnknown, StoreError, StoreInUse
 from caveau.storage.postgresql import coordinator, election, snapshots
 from caveau.storage.postgresql.store import PostgresqlStore
 from caveau.storage.raft.interface import NotLeader

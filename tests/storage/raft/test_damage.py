@@ -7,7 +7,7 @@ import sqlite3
 from contextlib import closing
 
 import pytest
-from caveau.framework.errors import CorruptEntry
+from caveau.common.errors import CorruptEntry
 from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster

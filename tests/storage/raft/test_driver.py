@@ -15,7 +15,7 @@ from threading import Event, Lock, current_thread
 from typing import Any
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown, StoreError
+from caveau.common.errors import OutcomeUnknown, StoreError
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import MembershipRefused, NotLeader, Overloaded, Role, Server
 from caveau.storage.raft.log.disk import Directory, File, OsFile

@@ -6,7 +6,7 @@ import time
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft import driver
 from caveau.storage.raft.interface import MembershipRefused, Server
 from caveau.tests.support.waiting import eventually

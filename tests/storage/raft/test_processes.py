@@ -24,7 +24,7 @@ NAMES = "abc"
 CHILD = """
 import asyncio, os, ssl, sys
 from pathlib import Path
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.transport.tls import TlsTransport
 

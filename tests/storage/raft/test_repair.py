@@ -4,7 +4,7 @@ import asyncio
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft import repair
 from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import Server

@@ -2,7 +2,7 @@ import asyncio
 from contextlib import closing
 
 import pytest
-from caveau.framework.errors import StoreError, StoreInUse
+from caveau.common.errors import StoreError, StoreInUse
 from caveau.storage.raft.log.disk import Directory
 from caveau.storage.repair.check import check_files
 

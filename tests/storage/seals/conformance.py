@@ -11,7 +11,7 @@ import signal
 
 import hvac
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.mounts import plugins
 from caveau.storage.inmem import InmemStore
 from caveau.storage.seals import Seal, WrongSealKey

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 
 import pytest
 from botocore.session import Session
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals.awskms import AwsKmsSeal
 from caveau.tests.support.peers import REFUSING_ADDRESS
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.clouds.server_credentials import ANYWHERE
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals.awskms_client import AwsKms
 from caveau.storage.seals.rest import Transport
 from caveau.tests.clouds.conftest import FakeHttpClient

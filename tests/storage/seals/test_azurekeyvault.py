@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals.azurekeyvault import AzureKeyVaultSeal
 from caveau.storage.seals.rest import KeyServiceError
 from caveau.tests.server.conftest import CertificateAuthority

@@ -11,7 +11,7 @@ from urllib.parse import parse_qs
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.seals.gcpckms import GcpCkmsSeal
 from caveau.storage.seals.gcpckms_client import CloudKms
 from caveau.storage.seals.rest import KeyServiceError, Transport

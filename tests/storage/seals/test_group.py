@@ -6,7 +6,7 @@ import base64
 import json
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.group import SealGroup, SealHealth
 from caveau.storage.seals.shamir import ShamirSeal

@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.seals import WrongSealKey, keeper
 
 ROOT = b"the root key"

@@ -13,7 +13,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.seals.kmip import KmipSeal
 from caveau.storage.seals.kmip_request import Connection
 from caveau.tests.server.conftest import CertificateAuthority

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals.oci_signature import OciRequestSigner
 from caveau.storage.seals.ocikms import OciKmsSeal
 from caveau.storage.seals.rest import KeyServiceError

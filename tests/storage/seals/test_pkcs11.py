@@ -10,7 +10,7 @@ from unittest.mock import Mock
 
 import pkcs11
 import pytest
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals import WrongSealKey, pkcs11_gcm, pkcs11_token
 from caveau.storage.seals.pkcs11 import Pkcs11Seal
 from caveau.tests.support.tools import require

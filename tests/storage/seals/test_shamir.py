@@ -5,7 +5,7 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 
 import pytest
-from caveau.framework.errors import InvalidRequest, Sealed, StoreError
+from caveau.common.errors import InvalidRequest, Sealed, StoreError
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.shamir import ShamirSeal
 

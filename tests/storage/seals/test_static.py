@@ -6,7 +6,7 @@ import asyncio
 import base64
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.storage.seals import WrongSealKey
 from caveau.storage.seals.static import StaticSeal
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM

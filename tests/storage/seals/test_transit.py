@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 import hvac
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.framework.problems import AdvanceNotice
 from caveau.storage.seals import transit, vault_client
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server

@@ -10,7 +10,7 @@ from types import SimpleNamespace
 
 import pytest
 from aiohttp import web
-from caveau.framework.errors import InvalidRequest, StoreError
+from caveau.common.errors import InvalidRequest, StoreError
 from caveau.storage.seals import transit
 from caveau.storage.seals.transit import TransitSeal
 from caveau.storage.seals.vault_client import VaultClient

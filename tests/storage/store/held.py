@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Awaitable
 from typing import TypeVar
 
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.framework.storage import Batch
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store

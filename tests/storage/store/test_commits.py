@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import Conflict, InvalidRequest, StoreError, Unavailable
+from caveau.common.errors import Conflict, InvalidRequest, StoreError, Unavailable
 from caveau.framework.storage import Batch
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store, Transaction

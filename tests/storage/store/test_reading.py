@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Sequence
 from typing import Any
 
 import pytest
-from caveau.framework.errors import Conflict, StoreError
+from caveau.common.errors import Conflict, StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
 from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, start_task, write

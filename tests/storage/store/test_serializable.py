@@ -7,7 +7,7 @@ from collections.abc import Coroutine
 from typing import Any
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.cache import MISSING
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store, Transaction

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import Conflict, InvalidRequest, ReadOnlyStorage, Sealed
+from caveau.common.errors import Conflict, InvalidRequest, ReadOnlyStorage, Sealed
 from caveau.storage.inmem import InmemStore
 from caveau.storage.prefix import PrefixView
 from caveau.storage.store import Store, Transaction

@@ -13,9 +13,9 @@ if sys.version_info >= (3, 15):
     pytest.skip("the lock file has no Cassandra driver for this Python", allow_module_level=True)
 
 from cassandra.protocol import SyntaxException
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.cassandra import Cassandra
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import cassandra
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
 from caveau.tests.support.peers import REFUSING_ADDRESS

@@ -9,9 +9,9 @@ from unittest.mock import AsyncMock
 import orjson
 import pytest
 from aiohttp import web
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed, Refused
 from caveau.engines.database.servers.elasticsearch import Elasticsearch
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, Conformance
 from caveau.tests.support.peers import REFUSING_ADDRESS
 

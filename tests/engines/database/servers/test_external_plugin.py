@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.connection_routes import ConnectionRoutes
 from caveau.engines.database.credential_types import CREDENTIAL_TYPES, to_database_credential
 from caveau.engines.database.servers import DatabaseFailed, PluginRolledBack
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.certificates import credential_config
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.conftest import CertificateAuthority

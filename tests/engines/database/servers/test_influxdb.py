@@ -9,9 +9,9 @@ from urllib.parse import urlencode
 from urllib.request import urlopen
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.influxdb import InfluxDb
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conformance import SPECIAL_STRINGS, ConformanceWithStatements
 from caveau.tests.server.harness import Server
 from caveau.tests.support.databases import influxdb

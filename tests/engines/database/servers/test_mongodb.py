@@ -15,9 +15,9 @@ from unittest.mock import AsyncMock, patch
 import bson
 import pymongo
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed, Refused, mongodb
 from caveau.engines.database.servers.mongodb import MongoDb
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
 from caveau.tests.engines.database.conformance import Conformance
 from caveau.tests.server.harness import Server

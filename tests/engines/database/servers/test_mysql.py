@@ -12,11 +12,11 @@ from pathlib import Path
 import caveau
 import pymysql
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.accounts.pending import complete_rotation
 from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import Credential, DatabaseFailed, mysql
 from caveau.engines.database.servers.mysql import MySql
-from caveau.framework.errors import InvalidRequest
 from caveau.framework.server_files import ServerFiles
 from caveau.tests.engines.database.certificates import client_context, credential_config
 from caveau.tests.engines.database.conformance import HOUR, ConformanceWithStatements

@@ -8,9 +8,9 @@ import time
 
 import asyncpg
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed, Refused
 from caveau.engines.database.servers.postgresql import PostgreSql
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conformance import HOUR, ConformanceWithStatements
 from caveau.tests.engines.database.conftest import CREATE
 

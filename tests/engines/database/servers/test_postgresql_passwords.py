@@ -3,8 +3,8 @@
 import asyncio
 
 import pytest
+from caveau.common.errors import CaveauError
 from caveau.engines.database.servers.postgresql_passwords import accepts_hash, scram_hash
-from caveau.framework.errors import CaveauError
 from caveau.tests.engines.database.conftest import CREATE
 
 

@@ -10,8 +10,8 @@ from pathlib import Path
 import asyncpg
 import caveau
 import pytest
+from caveau.common.errors import CaveauError
 from caveau.engines.database.servers import postgresql_revocation
-from caveau.framework.errors import CaveauError
 from caveau.tests.engines.database.conftest import CREATE, start_harness
 from caveau.tests.support.postgresql import cluster
 from caveau.tests.support.waiting import eventually

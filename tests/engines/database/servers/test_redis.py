@@ -10,11 +10,11 @@ from unittest.mock import patch
 
 import pytest
 import redis
+from caveau.common.errors import InvalidRequest
 from caveau.engines.accounts.pending import complete_rotation
 from caveau.engines.database.account import DatabaseAccount
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers.redis import Redis
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database.conformance import Conformance
 from caveau.tests.server.harness import Server
 from caveau.tests.support.databases import redis_server

@@ -12,10 +12,10 @@ from pathlib import Path
 import caveau
 import mssql_python
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers import Credential, DatabaseFailed
 from caveau.engines.database.servers import sqlserver as plugin
 from caveau.engines.database.servers.sqlserver import SqlServer
-from caveau.framework.errors import InvalidRequest
 from caveau.tests.engines.database import sqlserver
 from caveau.tests.engines.database.conformance import ConformanceWithStatements
 from caveau.tests.server.conftest import CertificateAuthority

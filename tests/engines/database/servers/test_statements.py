@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.engines.database.servers.statements import (
     INFLUXQL,
     MYSQL,
@@ -11,7 +12,6 @@ from caveau.engines.database.servers.statements import (
     fill_placeholders,
     redact_secret,
 )
-from caveau.framework.errors import InvalidRequest
 
 VALUES = {
     "name": """a"; DROP ROLE b; --""",

@@ -7,8 +7,8 @@ import itertools
 from urllib.parse import urlsplit
 
 import pytest
+from caveau.common.errors import CaveauError
 from caveau.engines.pki import Pki
-from caveau.framework.errors import CaveauError
 from caveau.framework.messages import Request, Response
 from caveau.storage.prefix import PrefixView
 from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64

@@ -7,7 +7,7 @@ import hmac
 
 import orjson
 import pytest
-from caveau.framework.errors import CaveauError
+from caveau.common.errors import CaveauError
 from caveau.framework.messages import Response
 from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64
 from caveau.tests.engines.pki.vault_storage import ISSUER, NEVER, VaultCa, certificate_entry, serial

@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 
 from .client import Client
 from .conftest import BASE

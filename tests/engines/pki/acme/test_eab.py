@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.common.errors import NotFound
 
 
 async def test_unused_eab_keys(acme):

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.engines.pki.acme.client import b64
 
 ACCOUNTS = "acme/mgmt/account/keyid"

@@ -6,8 +6,8 @@ import asyncio
 import logging
 
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import PermissionDenied, StorageDamaged, StoreError
+from caveau.common.clock import FakeClock
+from caveau.common.errors import PermissionDenied, StorageDamaged, StoreError
 from caveau.server.access.expiry.expiry import MAX_LANE_WORKERS, Expiry
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.server.clock.server_clock import ServerClock

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import StoreError
+from caveau.common.clock import FakeClock
+from caveau.common.errors import StoreError
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.storage.store import Store
 from caveau.tests.server.harness import Server, SlowStore

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, RateLimited
+from caveau.common.errors import InvalidRequest, NotFound, RateLimited
 from caveau.tests.server.leasing import serve
 
 COUNT = "sys/quotas/lease-count"

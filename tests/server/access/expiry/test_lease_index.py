@@ -5,7 +5,7 @@ from __future__ import annotations
 from unittest.mock import AsyncMock
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.access.expiry.lease_index import LeaseIndex, escape, unescape
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store

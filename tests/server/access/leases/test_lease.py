@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
+from caveau.common.errors import CorruptEntry
 from caveau.framework import Lease
-from caveau.framework.errors import CorruptEntry
 from caveau.server.access.leases.lease import LeaseEntry, failure_message, format_lease, lease_lifetime, retry_delay
 from hypothesis import given
 from hypothesis import strategies as st

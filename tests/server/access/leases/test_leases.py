@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, Unavailable
+from caveau.common.errors import InvalidRequest, NotFound, Unavailable
 from caveau.tests.server.leasing import alive, issue_lease, lookup
 
 # Issuing

@@ -1,7 +1,7 @@
 """A lease ID names its namespace, and deleting a namespace lists the credentials that it could not revoke."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, Unavailable
 from caveau.server.access.leases import abandoned, leases
 from caveau.server.access.leases.lease import LeaseEntry
 from caveau.tests.server.harness import Server

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.server.access.tokens.entry import lease_id
 from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX
 from caveau.storage.conflict_queue import QUEUED

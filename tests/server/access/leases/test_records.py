@@ -7,8 +7,8 @@ from dataclasses import replace
 from time import perf_counter
 
 import pytest
+from caveau.common.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.framework import Lease, Response
-from caveau.framework.errors import Conflict, InvalidRequest, Sealed, StoreError, Unavailable
 from caveau.server.access.expiry.expiry import Lane
 from caveau.server.access.expiry.expiry_index import DueEntry
 from caveau.server.access.expiry.lease_index import escape

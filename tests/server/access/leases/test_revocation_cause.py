@@ -1,8 +1,8 @@
 """An engine learns whether a lease was revoked on request or has merely expired, however late it is called."""
 
 import pytest
+from caveau.common.errors import InvalidRequest
 from caveau.framework import Engine, Lease, NoParams, Request, Response, read, revoke
-from caveau.framework.errors import InvalidRequest
 from caveau.server.access.leases.revocations import RevocationFailed
 from caveau.server.mounts import plugins
 from caveau.tests.server.harness import Server

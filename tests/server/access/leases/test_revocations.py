@@ -6,7 +6,7 @@ import asyncio
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     InvalidRequest,
     NotFound,
     StoreError,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from unittest.mock import AsyncMock
 
+from caveau.common.errors import StoreError
 from caveau.framework import Lease
-from caveau.framework.errors import StoreError
 from caveau.tests.server.leasing import alive, issue_lease
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidCredentials, InvalidRequest, PermissionDenied, StoreError
+from caveau.common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, StoreError
 from caveau.server.access.logins import lockout
 from caveau.server.config.model import UserLockoutConfig
 from caveau.tests.server.harness import Server

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Annotated, Any
 
 import pytest
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework import Auth, Engine, Field, Params, Request, Response, update
-from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.tests.server.harness import Server
 from caveau.tests.server.interleaving import run_after

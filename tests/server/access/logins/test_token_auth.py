@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
 from caveau.server.access.requests.wrapping import WRAPPING_POLICY
 from caveau.tests.server.harness import Server, SlowStore
 

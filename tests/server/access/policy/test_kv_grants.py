@@ -20,7 +20,7 @@ from caveau.server.access.policy.kv_grants import (
     reduces_access,
     with_grants,
 )
-from caveau.server.identity.records import Entity, Group, Profile
+from caveau.server.identity.store.records import Entity, Group, Profile
 from caveau.server.mounts.mounts import Mount, MountEntry, Router
 from caveau.server.mounts.path_names import PathName
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.framework.toolkit.kv_backend import noop_handler
 from caveau.server.access.requests.request import ParentRequest
 from caveau.tests.server.identity.grants.harness import GrantsServer

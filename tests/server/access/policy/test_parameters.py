@@ -6,8 +6,8 @@ import time
 from typing import Annotated
 
 import pytest
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework import Field, Params, name_wire
-from caveau.framework.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.policy.parameters import violation
 from caveau.server.access.policy.parse import parse_policy
 from caveau.tests.server.harness import Server

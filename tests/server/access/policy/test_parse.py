@@ -1,7 +1,7 @@
 """Policy parsing and its errors. Numbers refer to the items of acl-semantics."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.access.policy import Factor, Rule, builtin, parse_policy
 
 

@@ -6,7 +6,7 @@ import string
 from collections import Counter
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.access.policy.passwords import Charset, PasswordPolicy, parse_password_policy
 from hypothesis import given
 from hypothesis import strategies as st

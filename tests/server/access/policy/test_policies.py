@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.access.policy import parse_policy
 from caveau.server.access.policy.policies import StoredPolicy, normalize_policy_names
 from hypothesis import given

@@ -1,7 +1,7 @@
 """A denied path stays denied however a client spells it."""
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.server.mounts.canonical import resolve_any
 
 RULES = """

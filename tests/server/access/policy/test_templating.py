@@ -1,7 +1,7 @@
 from dataclasses import dataclass, field
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.server.access.policy import ACL, parse_policy
 from caveau.server.access.policy.templating import (
     check_filter_path,

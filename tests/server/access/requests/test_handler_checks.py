@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import NotFound, PermissionDenied
+from caveau.common.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 
 TUNE, THROUGH_CONFIG = "sys/mounts/auth/people/tune", "sys/mounts/auth/people/config/tune"

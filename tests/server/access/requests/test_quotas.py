@@ -9,7 +9,7 @@ from functools import partial
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import CaveauError, PermissionDenied, RateLimited
+from caveau.common.errors import CaveauError, PermissionDenied, RateLimited
 from caveau.server.access.requests import quotas
 from caveau.server.access.requests.quotas import QuotaIndex, RateLimit, RateLimiter
 from caveau.tests.server.overhttp import serving

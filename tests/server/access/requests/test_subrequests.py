@@ -6,8 +6,8 @@ import contextlib
 from dataclasses import replace
 
 import pytest
+from caveau.common.errors import PermissionDenied, Sealed
 from caveau.framework import Response
-from caveau.framework.errors import PermissionDenied, Sealed
 from caveau.server.access.requests.privileged import transactional
 from caveau.server.access.requests.request import CoreRequest, LogicalRequest, Outcome, ParentRequest
 from caveau.server.access.requests.subrequests import (

@@ -6,8 +6,8 @@ import json
 from types import SimpleNamespace
 
 import pytest
+from caveau.common.errors import InvalidRequest, PermissionDenied, Unavailable
 from caveau.framework import Engine, NoParams, Request, Response, read
-from caveau.framework.errors import InvalidRequest, PermissionDenied, Unavailable
 from caveau.framework.messages import WrapInfo
 from caveau.server.access.requests import wrapping
 from caveau.server.access.requests.request import LogicalRequest, Outcome

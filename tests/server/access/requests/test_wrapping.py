@@ -3,7 +3,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.formats import jsontext
 from caveau.server.process.edge.rendering import render
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from caveau.framework.clock import FakeClock
+from caveau.common.clock import FakeClock
 from caveau.framework.metrics import Metrics
 from caveau.server.access.expiry.expiry_index import ExpiryIndex
 from caveau.server.access.expiry.lease_index import LeaseIndexes

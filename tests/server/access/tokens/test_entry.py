@@ -6,7 +6,7 @@ import base64
 import hashlib
 
 import pytest
-from caveau.framework.errors import PermissionDenied, StoredByNewer
+from caveau.common.errors import PermissionDenied, StoredByNewer
 from caveau.server.access.tokens.entry import CREATOR, ORIGIN
 from caveau.server.access.tokens.tokens import TokenEntry, token_key_of_lease
 

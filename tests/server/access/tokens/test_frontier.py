@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 
 import pytest
-from caveau.framework.errors import Sealed
+from caveau.common.errors import Sealed
 from caveau.server.access.tokens import token_trees
 from caveau.server.access.tokens.entry import ROOT_PATH
 from caveau.server.access.tokens.token_trees import DISABLED_MOUNTS_PREFIX, FRONTIER_PREFIX

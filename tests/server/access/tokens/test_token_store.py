@@ -7,7 +7,7 @@ from time import gmtime, perf_counter
 from unittest.mock import Mock
 
 import pytest
-from caveau.framework.errors import InvalidRequest, StoredByNewer
+from caveau.common.errors import InvalidRequest, StoredByNewer
 from caveau.framework.formats.base64text import encode_urlsafe
 from caveau.server.access.expiry.expiry_index import DueEntry, expiry_prefix
 from caveau.server.access.tokens import adopted

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import Sealed, StoreError
+from caveau.common.errors import Sealed, StoreError
 from caveau.server.access.tokens import token_trees
 from caveau.server.access.tokens.tokens import TokenEntry, lease_id
 from caveau.tests.server.harness import Server

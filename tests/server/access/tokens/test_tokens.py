@@ -7,8 +7,8 @@ import string
 from collections import Counter
 
 import pytest
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
-from caveau.framework.formats.cidr import address_in
+from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied
+from caveau.common.formats.cidr import address_in
 from caveau.server.access.tokens.entry import TokenEntry, random_id
 from caveau.tests.server.harness import Server, SlowStore
 

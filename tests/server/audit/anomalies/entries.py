@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 
 START = 1_750_000_000.0
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import orjson
 import pytest
 from caveau.benchmarks.anomalies import distinct_accesses, score
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.server.audit.anomalies import detector as module
 from caveau.server.audit.anomalies.access import Access
 from caveau.server.audit.anomalies.detector import Detector, detect_anomalies

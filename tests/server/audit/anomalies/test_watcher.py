@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.audit.anomalies import tally
 from caveau.server.audit.anomalies.access import Access
 from caveau.server.config import ServerConfig

@@ -11,7 +11,7 @@ from caveau.server.events.webhooks.webhook import Webhook
 from caveau.tests.server.audit.conftest import AuditedServer
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write, write_and_fail_delivery
-from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore, save
+from caveau.tests.server.snapshots.snapshotting import on_disk, restore, save
 from caveau.tests.support.waiting import eventually
 
 SECRET = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"

@@ -7,7 +7,7 @@ import json
 import random
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.server.events import subscription
 from caveau.server.namespaces.events import Event
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write

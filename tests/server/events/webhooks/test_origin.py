@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 from caveau.auth import userpass
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 from caveau.framework.trials import ADVICE_HEADER
 from caveau.server.access.logins import logins
 from caveau.server.events.webhooks import origin

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
+from caveau.tests.server.apply.applying import ApplyHarness
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
-from caveau.tests.server.maintenance.apply.applying import ApplyHarness
 
 SUBSCRIBE = 'path "sys/events/subscribe/*" { capabilities = ["read"] }'
 HOOKS = 'path "sys/events/webhooks/*" { capabilities = ["create", "read", "update"] }'

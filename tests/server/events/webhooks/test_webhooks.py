@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.clock import parse_rfc3339
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.clock import parse_rfc3339
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.events.webhooks.webhook import Webhook
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write, write_and_fail_delivery

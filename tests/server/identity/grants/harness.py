@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from caveau.framework.errors import NotFound, PermissionDenied
+from caveau.common.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 
 

@@ -1,7 +1,7 @@
 """Grants shed no restriction of a policy when they follow a move, a remount or an upgrade."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.access.policy.kv_grants import V2_ENDPOINTS
 from caveau.server.identity.grants import comparison
 from caveau.tests.server.identity.accounts import add_user

@@ -1,7 +1,7 @@
 """Grants in large numbers, and next to policies and grants that have nothing to do with a change."""
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.identity.grants import holders
 from caveau.tests.server.identity.grants.harness import rules
 

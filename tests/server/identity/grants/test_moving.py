@@ -4,7 +4,7 @@ import asyncio
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.grants.harness import rules
 
 LOSES = "The move reduces or removes the access granted to: {}."

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp, parse_url
 from caveau.server.identity.mfa.factors import CredentialVerifier
 from caveau.tests.server.identity.accounts import allow

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 
 PATH = "identity/mfa/login-enforcement/"
 UNKNOWN_ID = "00000000-0000-0000-0000-000000000000"

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.framework import Auth, Engine, NoParams, Request, Response, update
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.server.identity.mfa import login
 from caveau.tests.server.harness import SlowStore
 from caveau.tests.server.identity.mfa.conftest import MfaServer

@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, UnsupportedOperation
+from caveau.common.errors import InvalidRequest, NotFound, UnsupportedOperation
 
 DUO = {"secret_key": "hush-duo", "integration_key": "key", "api_hostname": "api-1.duosecurity.com"}
 OKTA = {"org_name": "acme", "api_token": "hush-okta"}

@@ -15,8 +15,8 @@ import jwt
 import pytest
 from aiohttp import TCPConnector, web
 from aiohttp.abc import AbstractResolver
+from caveau.common.errors import PermissionDenied
 from caveau.framework.clients.http_client import HttpClient
-from caveau.framework.errors import PermissionDenied
 from caveau.server.identity.mfa import okta, remote
 from caveau.tests.server.identity.mfa.test_methods import DUO, FILE, OKTA, PINGID
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from caveau.framework.errors import DamagedEntry, InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import DamagedEntry, InvalidRequest, NotFound, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity.mfa.login import LoginMfa
 from caveau.tests.server.damaging import damage

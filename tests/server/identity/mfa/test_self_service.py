@@ -7,7 +7,7 @@ import json
 from urllib.parse import unquote
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity.mfa.factors import CredentialVerifier
 

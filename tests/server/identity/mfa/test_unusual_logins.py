@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
 from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.server.identity.mfa import factors, pingid
 from caveau.server.identity.mfa.factors import CredentialVerifier, MfaFailed

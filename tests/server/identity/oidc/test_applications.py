@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import PermissionDenied
+from caveau.common.errors import PermissionDenied
 
 APP = [{"name": "app", "url": "https://app/"}]
 AUTHORIZE = 'path "identity/oidc/provider/default/authorize"'

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.formats.redirect_uris import is_allowed_redirect
+from caveau.common.formats.redirect_uris import is_allowed_redirect
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE
 
 

@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest, NeedsLeader, NotFound
-from caveau.server.identity.oidc import OidcRoutes, signing
-from caveau.server.identity.oidc_schedule import ROTATION_KIND
+from caveau.common.errors import InvalidRequest, NeedsLeader, NotFound
+from caveau.server.identity.oidc import signing
+from caveau.server.identity.oidc.routes import OidcRoutes
+from caveau.server.identity.oidc.schedule import ROTATION_KIND
 from caveau.server.mounts.route_groups import route_group
 from caveau.tests.server.damaging import forget
 from caveau.tests.server.identity.oidc.conftest import unverified_claims

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
 pytestmark = pytest.mark.heavy

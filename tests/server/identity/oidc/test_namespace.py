@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import NotFound, PermissionDenied
+from caveau.common.errors import NotFound, PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, unverified_claims
 

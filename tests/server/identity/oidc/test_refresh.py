@@ -7,9 +7,10 @@ from dataclasses import replace
 
 import jwt
 import pytest
-from caveau.framework.clock import FakeClock
-from caveau.framework.errors import InvalidRequest
-from caveau.server.identity import credentials, refresh_grants
+from caveau.common.clock import FakeClock
+from caveau.common.errors import InvalidRequest
+from caveau.server.identity.credentials import credentials
+from caveau.server.identity.store import refresh_grants
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.oidc.conftest import CHALLENGE, VERIFIER, unverified_claims

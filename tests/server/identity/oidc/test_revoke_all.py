@@ -2,7 +2,7 @@
 
 import asyncio
 
-from caveau.server.maintenance.integrity.lost_writes import LostWrites
+from caveau.server.repair.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
 from caveau.tests.server.damaging import damage

@@ -5,9 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.identity.oidc import template
-from caveau.server.identity.records import Entity, Profile
+from caveau.server.identity.store.records import Entity, Profile
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
 ALIAS = SimpleNamespace(id="a-1", name="al", metadata={"m": "1"}, custom_metadata={"c": "2"})

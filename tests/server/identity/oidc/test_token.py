@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity.oidc.signing import half_hash
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, CHALLENGE, VERIFIER, unverified_claims
 from caveau.tests.server.offline.adoption.old_tokens import batch

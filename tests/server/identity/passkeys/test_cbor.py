@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import cbor2
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.identity.passkeys import cbor
 from caveau.tests.server.identity.accounts import PASSWORD
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator, encode

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.identity.passkeys import ceremonies
 from caveau.tests.server.identity.accounts import PASSWORD, log_in
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator

@@ -6,7 +6,7 @@ import asyncio
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidRequest, PermissionDenied, RateLimited
 from caveau.server.identity.passkeys import challenges
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, log_in
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator, encode

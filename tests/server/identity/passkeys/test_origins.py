@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import CaveauError
+from caveau.common.errors import CaveauError
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN
 
 CONFIG = "identity/passkey/config"

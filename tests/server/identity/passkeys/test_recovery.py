@@ -5,10 +5,10 @@ from __future__ import annotations
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.tests.server.identity.accounts import PASSWORD, allow, log_in
-from caveau.tests.server.identity.test_offboarding import damage
+from caveau.tests.server.identity.users.test_offboarding import damage
 
 TOTP = "identity/mfa/method/totp"
 DESK = allow("identity/entity/*", "auth/*", "sys/policies/*", "sys/locked-users/*")

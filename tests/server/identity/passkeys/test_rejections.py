@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator, encode

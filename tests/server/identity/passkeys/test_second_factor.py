@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import jwt
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, log_in
 from caveau.tests.server.identity.passkeys.authenticator import Authenticator, encode
 from caveau.tests.server.identity.passkeys.conftest import OWN

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 
 import pytest
 from botocore.session import Session
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.storage.seals.conftest import _no_cloud  # noqa: F401
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from cryptography import x509

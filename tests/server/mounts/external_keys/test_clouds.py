@@ -8,7 +8,7 @@ import ssl
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.storage.seals import test_azurekeyvault as azure
 from caveau.tests.storage.seals import test_gcpckms as google

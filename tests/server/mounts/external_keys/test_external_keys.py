@@ -8,7 +8,7 @@ import subprocess
 
 import pkcs11
 import pytest
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals import cloudhsm
 from caveau.tests.support.tools import require

@@ -8,7 +8,7 @@ import hmac
 import os
 from typing import Any
 
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.tests.support.adopting import BATCH_KEY, protobuf
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 

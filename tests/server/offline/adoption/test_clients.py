@@ -1,6 +1,6 @@
 from __future__ import annotations
 
-from caveau.framework.clock import parse_rfc3339
+from caveau.common.clock import parse_rfc3339
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt, protobuf
 

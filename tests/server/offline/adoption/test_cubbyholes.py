@@ -9,7 +9,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.framework.messages import Response
 from caveau.server.offline.adoption.migration import migrate_server
 from caveau.server.offline.adoption.old_namespace import OldNamespace

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.tests.server.leasing import alive, lookup
 from caveau.tests.server.offline.adoption.old_tokens import batch, lease, token
 from caveau.tests.support.adopting import adopt

@@ -3,7 +3,7 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from caveau.framework.errors import Unavailable
+from caveau.common.errors import Unavailable
 from caveau.server.offline.adoption.migration import migrate_server
 from caveau.server.offline.adoption.report import Report
 from caveau.storage.vault_data import WrongKeys

@@ -5,7 +5,7 @@ from typing import Any
 
 import jwt
 import pytest
-from caveau.framework.clock import rfc3339
+from caveau.common.clock import rfc3339
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt
 from cryptography.hazmat.primitives.asymmetric import ec, rsa

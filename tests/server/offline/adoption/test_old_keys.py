@@ -3,7 +3,7 @@ from __future__ import annotations
 import json
 
 import pytest
-from caveau.framework.errors import InvalidRequest
+from caveau.common.errors import InvalidRequest
 from caveau.server.offline.adoption.old_keys import parse_shares
 
 SHARES = [bytes([number]) * 33 for number in (1, 2)]

@@ -14,7 +14,7 @@ from typing import Any
 
 import orjson
 import pytest
-from caveau.framework.clock import parse_rfc3339
+from caveau.common.clock import parse_rfc3339
 from caveau.server.offline.adoption.migration import migrate_server
 from caveau.server.offline.adoption.old_server import OldServer
 from caveau.storage.vault_data import OldBarrier

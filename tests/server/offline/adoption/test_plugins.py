@@ -7,7 +7,7 @@ import shutil
 from base64 import b64encode
 
 import pytest
-from caveau.framework.errors import Unavailable
+from caveau.common.errors import Unavailable
 from caveau.tests.plugins.building import rooms
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt

@@ -1,8 +1,8 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.clock import rfc3339
-from caveau.framework.errors import InvalidRequest, NotFound
+from caveau.common.clock import rfc3339
+from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt
 

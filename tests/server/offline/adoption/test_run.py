@@ -8,15 +8,16 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.access.policy.policies import PolicyStore
 from caveau.server.config import ListenerConfig, SealConfig, ServerConfig, StorageConfig
 from caveau.server.core import Core
+from caveau.server.offline import migrate as migration
 from caveau.server.offline.adoption.report import Count, Report
 from caveau.server.offline.adoption.run import adopt
-from caveau.server.process import migration
 from caveau.server.process.parts import make_seal, make_store
 from caveau.server.seal.shares import ShareConfig
+from caveau.storage.migration_marker import check_no_migration
 from caveau.storage.vault_data import FileSource, Unreadable, WrongKeys
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
 from caveau.tests.support.postgresql import Cluster
@@ -53,7 +54,7 @@ async def unseal_and_list_mounts(new: ServerConfig, shares: Sequence[bytes]) -> 
     await physical.open()
     core = Core(new, physical, seal)
     try:
-        await migration.check(physical)
+        await check_no_migration(physical)
         await core.start()
         for share in shares:
             await core.seal.unseal(share.hex())
@@ -96,7 +97,7 @@ def test_other_stores(old: OldData, tmp_path: Path, kind: str, request: pytest.F
         store = await asyncio.to_thread(make_store, storage)
         await store.open()
         try:
-            await migration.check(store)
+            await check_no_migration(store)
             assert await store.list("namespaces/root/adopted/u1/data/") == ["a%2Fb"]
         finally:
             await store.close()

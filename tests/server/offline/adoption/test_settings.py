@@ -4,7 +4,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.framework.errors import NotFound
+from caveau.common.errors import NotFound
 from caveau.tests.server.harness import Server
 from caveau.tests.support.adopting import adopt
 

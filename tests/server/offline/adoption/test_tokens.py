@@ -5,12 +5,12 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
+from caveau.common.errors import CaveauError, InvalidRequest, PermissionDenied
 from caveau.framework import Auth, Engine, Request
-from caveau.framework.errors import CaveauError, InvalidRequest, PermissionDenied
 from caveau.server.mounts.mounts import MountEntry
 from caveau.tests.server.harness import Server, enable
-from caveau.tests.server.maintenance.snapshots.snapshotting import on_disk, restore, save
 from caveau.tests.server.offline.adoption.old_tokens import CREATED, NOW, SECOND, accessor, batch, name, signed, token
+from caveau.tests.server.snapshots.snapshotting import on_disk, restore, save
 from caveau.tests.support.adopting import adopt
 
 ID, VAULT_ID, CUSTOM_ID = "s." + "a" * 24, "hvs." + "b" * 24, "chosen-by-a-user"

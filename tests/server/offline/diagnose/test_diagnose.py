@@ -17,8 +17,8 @@ import pytest
 from caveau.server.config import ListenerConfig
 from caveau.server.offline.diagnose import certificates, run, storage
 from caveau.server.offline.diagnose.report import Check
-from caveau.server.process.dev import CERT_FILE, KEY_FILE
-from caveau.server.process.dev_certificates import write_certificates
+from caveau.server.process.dev.certificates import write_certificates
+from caveau.server.process.dev.dev import CERT_FILE, KEY_FILE
 from caveau.storage.sqlite import SqliteStore
 
 

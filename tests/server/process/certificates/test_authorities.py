@@ -8,7 +8,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import InvalidRequest, PermissionDenied
+from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ConfigError
 from caveau.server.config.init_requests import InitRequest
 from caveau.server.process.certificates.authorities import renew_root_if_due, report_expiry

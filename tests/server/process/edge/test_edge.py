@@ -7,7 +7,7 @@ from dataclasses import replace
 from unittest.mock import AsyncMock
 
 import pytest
-from caveau.framework.errors import (
+from caveau.common.errors import (
     NotFound,
 )
 from caveau.tests.server.harness import Server

@@ -6,7 +6,7 @@ import asyncio
 import socket
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.server.process.workers.entries import RemoteStorage
 
 

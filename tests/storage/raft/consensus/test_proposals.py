@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import OutcomeUnknown, StoreError
+from caveau.common.errors import OutcomeUnknown, StoreError
 from caveau.storage.raft.consensus.proposals import Proposal
 from caveau.storage.raft.interface import NotLeader
 from caveau.storage.raft.log import commands

@@ -7,7 +7,7 @@ from typing import get_args
 
 import pysyncobj.pickle
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft.consensus import membership
 from caveau.storage.raft.consensus.election import LogDiverged
 from caveau.storage.raft.consensus.proposals import Proposal

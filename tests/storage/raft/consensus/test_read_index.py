@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft.transport.messages import ReadIndex, ReadIndexResponse, StaleTermResponse
 
 from .node import Node, entry, of_type

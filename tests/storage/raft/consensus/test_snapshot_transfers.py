@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 
 import pytest
-from caveau.framework.errors import StorageDamaged, StoreError
+from caveau.common.errors import StorageDamaged, StoreError
 from caveau.storage.raft.consensus import install_snapshot
 from caveau.storage.raft.transport.messages import (
     DamageReport,

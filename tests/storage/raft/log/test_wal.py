@@ -8,7 +8,7 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.lab.simulation.disk import SimulatedDisk
 from caveau.storage.raft.log.disk import Directory, is_disk_full
 from caveau.storage.raft.log.wal import BLOCK_BYTES, Entry, Wal

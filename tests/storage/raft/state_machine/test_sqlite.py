@@ -9,7 +9,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.large_files import TRUNCATE_STEP_BYTES
 from caveau.storage.raft.interface import Configuration, Server

@@ -9,7 +9,7 @@ from contextlib import closing
 from pathlib import Path
 
 import pytest
-from caveau.framework.errors import StoreError
+from caveau.common.errors import StoreError
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.commands import EntryKind
 from caveau.storage.raft.log.wal import Entry

@@ -1,0 +1,1 @@
+"""``caveau machine``, and the credential with which a joined host logs in."""

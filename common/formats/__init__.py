@@ -1,0 +1,1 @@
+"""Parsers and writers of data formats that need only the standard library."""

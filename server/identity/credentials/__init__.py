@@ -1,0 +1,1 @@
+"""The credentials that an entity holds, and which events revoke them."""

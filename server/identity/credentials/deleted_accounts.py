@@ -1,0 +1,88 @@
+"""Revokes the access of a deleted userpass user or AppRole, and keeps a new account from inheriting its entity."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Final
+
+from ....common.errors import StorageDamaged
+from ....framework.toolkit.intact_reads import IntactView
+from ....storage.store import Store
+from ...access.requests.request import CoreRequest
+from ..mfa.enforcer import MfaEnforcer
+from ..mfa.status import TwoFactor
+from ..own_login_policy import POLICY_NAME
+from ..store.records import BY_COMMAND, Alias, Entity
+from ..store.store import IdentityStore
+from .credentials import CredentialRevoker, Event
+
+_KEPT_WARNING: Final = (
+    "The user's entity keeps this name, so a new account with it needs their second factor, and then has their access. "
+    "Before you give the name to someone else, run: caveau user offboard NAME"
+)
+
+
+@dataclass
+class DeletedAccounts:
+    _store: Store
+    _identity: IdentityStore
+    _revoker: CredentialRevoker
+    _mfa: MfaEnforcer
+    _two_factor: TwoFactor
+
+    async def revoke(self, req: CoreRequest, alias_name: str, role_name: str) -> list[str]:
+        """Handle the deletion of an account of the request's mount, like ``System.account_deleted``."""
+        view, mount, warnings = self._identity.view(req), req.mount.entry, list[str]()
+        for name in {alias_name, *await self._role_ids(mount.accessor, role_name)} - {""}:
+            entities = await self._identity.entities_to_revoke(view, mount, name)
+            warnings += await self._revoker.revoke_for_deleted_account(req, entities, name)
+            for entity in entities:
+                alias = entity.alias_on(mount.accessor, name)
+                # Offboarding deletes the account in a subrequest, and then decides about the whole entity.
+                if alias and req.logical_request.parent is None and _is_from_command(entity, alias, role_name):
+                    warnings += await self._release_name(req, entity, alias)
+        return [*dict.fromkeys(warnings)]
+
+    async def _role_ids(self, accessor: str, role_name: str) -> list[str]:
+        """Return the role IDs with which an AppRole has logged in. Each has its own alias.
+
+        This reads outside the transaction, so that the logins of other roles cannot make it conflict.
+        """
+        if not role_name:
+            return []
+        return [
+            alias.name
+            async for entity in self._identity.entities.on_mount(IntactView(self._store), accessor)
+            for alias in entity.aliases
+            if (alias.mount_accessor, alias.metadata.get("role_name")) == (accessor, role_name)
+        ]
+
+    async def _release_name(self, req: CoreRequest, entity: Entity, alias: Alias) -> list[str]:
+        """Delete the alias, so that a new account gets a new entity, unless that would get around a second factor."""
+        if await self._needs_second_factor(req, entity):
+            return [_KEPT_WARNING]
+        view = self._identity.view(req)
+        await self._revoker.revoke(req, Event.ALIAS_REMOVED, entity, {alias.mount_accessor})
+        await self._identity.former_logins.add(view, alias, req.mount.entry, entity.id, entity.id)
+        await self._identity.entities.save(view, entity.without_alias(alias.id), entity)
+        return []
+
+    async def _needs_second_factor(self, req: CoreRequest, entity: Entity) -> bool:
+        """A factor that anyone with the password could set up during the login would not protect the entity."""
+        try:
+            profile = await self._identity.profile_of(req, entity.id)
+            rules = await self._mfa.required_enforcements(self._identity.view(req), req.namespace, req.mount, profile)
+            enrollable = await self._two_factor.enrollable_at_login(req, req.mount, profile)
+        except StorageDamaged:
+            return True
+        return any(enrollable.keys().isdisjoint(rule.mfa_method_ids) for rule in rules)
+
+
+def _is_from_command(entity: Entity, alias: Alias, role_name: str) -> bool:
+    """Return whether identity/user or identity/machine has created an alias. Terraform expects its own to stay.
+
+    Releases up to 0.10.0 do not record that, but these routes leave a policy or a name on the entity.
+    """
+    if alias.creator:
+        return alias.creator == BY_COMMAND
+    return entity.name == f"machine-{role_name}" if role_name else any(map(POLICY_NAME.fullmatch, entity.policies))

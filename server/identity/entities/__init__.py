@@ -1,0 +1,1 @@
+"""Vault's API for entities, aliases and groups."""

@@ -1,0 +1,199 @@
+"""Routes for ``group``, which manage groups and their members by ID or by name."""
+
+from __future__ import annotations
+
+from dataclasses import field, replace
+from typing import Annotated, Any
+
+from ....common.clock import rfc3339
+from ....common.errors import InvalidRequest, MultipleErrors, existing
+from ....framework import Field, NoParams, Params, Response, delete, list_, read, update
+from ....framework.leniency import vault_would_reject
+from ....framework.toolkit.intact_reads import IntactView
+from ....framework.vault_types import metadata_problem
+from ....framework.wire import ANY_CASE
+from ...access.requests.request import CoreRequest
+from ...mounts.mounts import Router
+from ...mounts.route_groups import RouteGroup
+from ..base import (
+    METADATA,
+    AliasFormatter,
+    IdOrName,
+    LookupParams,
+    check_name,
+    find_update_target,
+    list_response,
+    look_up,
+    requested_fields,
+)
+from ..mfa.requirements import Requirements
+from ..store.records import EXTERNAL, INTERNAL, Group, display_policies, new_id
+from ..store.store import IdentityStore
+
+
+class GroupParams(Params):
+    id: Annotated[str, Field("ID of the group to update.")] = ""
+    name: Annotated[str, Field("Name of the group. Defaults to a random name for a new group.", ANY_CASE)] = ""
+    type: Annotated[
+        str,
+        Field(
+            "Group type: internal or external. An auth method sets the members of an external group at "
+            "login. The type cannot be changed."
+        ),
+    ] = ""
+    metadata: Annotated[dict[str, str], replace(METADATA, vault_check=metadata_problem)] = field(default_factory=dict)
+    policies: Annotated[
+        tuple[str, ...],
+        Field("Policies that apply to the members' tokens, in addition to the token policies.", names_policy="acl"),
+    ] = ()
+    member_entity_ids: Annotated[tuple[str, ...], Field("IDs of the member entities.")] = ()
+    member_group_ids: Annotated[
+        tuple[str, ...], Field("IDs of the member groups, whose members inherit this group's policies.")
+    ] = ()
+
+
+class GroupRoutes(RouteGroup):
+    router: Router
+    identity: IdentityStore
+    requirements: Requirements
+
+    @update("group", "group/id/{id}", "group/name/{name:some}", restricts=True, checks_absence=True)
+    async def write_group(self, req: CoreRequest, p: GroupParams) -> dict[str, Any] | None:
+        """Create a group, or update the one with the given ID or name. Omitted parameters keep their values."""
+        groups, view, now = self.identity.groups, self.identity.view(req), self.clock.time()
+        old = await find_update_target(req, view, groups, p, "invalid group ID")
+        check_name(p.name, old)
+        kind = _group_type(p, old)
+        group = old or Group(new_id(), p.name or await groups.generate_name(view), now, now, kind)
+        group = replace(
+            group, **requested_fields(p, "group"), last_update_time=now, modify_index=group.modify_index + 1
+        )
+        if "member_group_ids" in p.given:
+            group = await self._set_member_groups(req, group, tuple(sorted(set(p.member_group_ids))))
+        if "member_entity_ids" in p.given and kind == INTERNAL:  # logins determine the members of external groups
+            await self._set_member_entities(req, group, set(p.member_entity_ids))
+        await self.requirements.save_group(req, group, old)
+        return None if old is not None else {"id": group.id, "name": group.name}
+
+    @read("group/id/{id}", "group/name/{name:some}")
+    async def read_group(self, req: CoreRequest, p: IdOrName) -> dict[str, Any]:
+        """Read a group, including its members."""
+        return await self._format_group(req, await self.identity.groups.find(self.identity.view(req), p.id, p.name))
+
+    @delete("group/id/{id}", "group/name/{name:some}", loses="details", restricts=True)
+    async def delete_group(self, req: CoreRequest, p: IdOrName) -> None:
+        """Delete a group. Its members lose its policies immediately."""
+        groups = self.identity.groups
+        if (group := await groups.find(self.identity.view(req), p.id, p.name)) is not None:
+            await self.requirements.release_members(req, group, (), [group.id])
+            await groups.delete_group(self.identity.view(req), group)
+
+    @list_("group/id")
+    async def list_groups(self, req: CoreRequest, p: NoParams) -> Response:
+        """List the IDs of all groups, with their names, aliases and member counts."""
+        groups, mounts = self.identity.groups, AliasFormatter(self.router)
+        info: dict[str, Any] = {}
+        async for _, group in groups.items(self.identity.view(req)):
+            info[group.id] = {
+                "name": group.name,
+                "num_member_entities": len(await groups.members(self.identity.view(req), group.id)),
+                "num_parent_groups": len(group.parents),
+            }
+            if group.alias is not None:
+                info[group.id]["alias"] = mounts.format_summary(group.alias)
+        return list_response(info)
+
+    @list_("group/name")
+    async def list_group_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
+        """List the names of all groups."""
+        groups = self.identity.groups.items(self.identity.view(req))
+        return {"keys": existing([group.name async for _, group in groups])}
+
+    @update("lookup/group", writes=False)
+    async def lookup_group(self, req: CoreRequest, p: LookupParams) -> dict[str, Any] | None:
+        """Look up a group by ID, name or alias."""
+        group = await look_up(self.router, self.identity.view(req), self.identity.groups, p)
+        return None if group is None else await self._format_group(req, group)
+
+    @property
+    def _other_sides(self) -> IntactView:
+        """The view in which a write that repeats a group's members looks at the members' side of the memberships.
+
+        In a store that was repaired, the two sides can disagree, and repeating the change must then take
+        effect. This reads every entity or group, so it is outside the transaction, which any login would abort.
+        """
+        return IntactView(self.identity.area.committed)
+
+    async def _set_member_entities(self, req: CoreRequest, group: Group, entity_ids: set[str]) -> None:
+        """Replace the member entities of a group. Raises InvalidRequest if a new member does not exist."""
+        identity, view = self.identity, self.identity.view(req)
+        members = set(await identity.groups.members(view, group.id))
+        if members == entity_ids and group.modify_index > 1:
+            members = await identity.groups.effective_members(self._other_sides, group.id)
+        await self.requirements.release_members(req, group, members - entity_ids)
+        for id_ in sorted(entity_ids - members):
+            if await identity.entities.get(view, id_) is None:
+                raise MultipleErrors(f'invalid entity ID "{id_[:64]}"')
+        await identity.groups.set_members(view, group.id, members, entity_ids)
+
+    async def _set_member_groups(self, req: CoreRequest, group: Group, member_groups: tuple[str, ...]) -> Group:
+        """Replace the member groups of a group. Raises InvalidRequest if one does not exist or would create a cycle."""
+        groups, view = self.identity.groups, self.identity.view(req)
+        ancestors = await groups.with_parents(view, group.parents)
+        for id_ in member_groups:
+            if id_ == group.id:
+                raise MultipleErrors(f'member group ID "{id_[:64]}" is same as the ID of the group')
+            if await groups.get(view, id_) is None:
+                raise MultipleErrors(f'invalid member group ID "{id_[:64]}"')
+            if id_ in ancestors:
+                raise InvalidRequest(f'cyclic relationship detected for member group ID "{id_}"')
+        if member_groups == group.member_groups and group.modify_index > 1:
+            children = [id_ async for id_, other in groups.items(self._other_sides) if group.id in other.parents]
+            group = replace(group, member_groups=tuple(children))
+        await self.requirements.release_members(req, group, (), set(group.member_groups).difference(member_groups))
+        return await groups.set_member_groups(view, group, member_groups)
+
+    async def _format_group(self, req: CoreRequest, group: Group | None) -> dict[str, Any]:
+        """Format a group for a read response. Raises NotFound if ``group`` is None."""
+        group = existing(group)
+        alias: dict[str, Any] = {}
+        if group.alias is not None:
+            alias = AliasFormatter(self.router).format_alias(group.alias, group.id)
+            del alias["custom_metadata"], alias["local"]
+        return {
+            "alias": alias,
+            "creation_time": rfc3339(group.creation_time),
+            "id": group.id,
+            "last_update_time": rfc3339(group.last_update_time),
+            "member_entity_ids": await self.identity.groups.members(self.identity.view(req), group.id) or None,
+            "member_group_ids": group.member_groups or None,
+            "metadata": group.metadata or None,
+            "modify_index": group.modify_index,
+            "name": group.name,
+            "namespace_id": req.namespace.id,
+            "parent_group_ids": group.parents or None,
+            "policies": display_policies(group) or None,
+            "type": group.type,
+        }
+
+
+def _group_type(p: GroupParams, old: Group | None) -> str:
+    """Return the group type, ``internal`` or ``external``. Raises InvalidRequest if the type is invalid, would change,
+    or conflicts with other parameters.
+    """
+    kind = p.type or (INTERNAL if old is None else old.type)
+    if kind not in (INTERNAL, EXTERNAL):
+        raise InvalidRequest(f'invalid group type "{kind[:64]}"')
+    if old is not None and kind != old.type:
+        raise InvalidRequest("group type cannot be changed")
+    has_members = kind == EXTERNAL and bool(p.given & {"member_entity_ids", "member_group_ids"})
+    vault_would_reject("an external group takes no lists of members, not even empty ones", when=has_members)
+    vault_would_reject("name must be omitted instead of empty or null", when="name" in p.given and not (p.name or old))
+    vault_would_reject(
+        "type must be omitted instead of empty or null", when=bool(old and "type" in p.given) and not p.type
+    )
+    if kind == EXTERNAL and p.member_entity_ids:
+        raise InvalidRequest("member entities can't be set manually for external groups")
+    if kind == EXTERNAL and p.member_group_ids:
+        raise InvalidRequest("member groups can't be set for external groups")
+    return kind

@@ -1,0 +1,157 @@
+"""``identity/machine-report``: ``caveau sync`` says what it has delivered, and learns which secrets have changed."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from copy import deepcopy
+from dataclasses import field, replace
+from typing import Annotated, Any, Final
+
+from ....common.errors import InvalidRequest, PermissionDenied, existing
+from ....framework import Field, Params, update
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.toolkit.intact_reads import IntactView
+from ....framework.toolkit.kv_backend import KvBackend
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
+from ...mounts.mounts import Router
+from ...mounts.route_groups import RouteGroup
+from ..store.store import IdentityStore
+from .diagnosis import FAILURES, MAX_NAME_LENGTH, parse_diagnosis
+from .reports import Host, MachineReport, MachineReports, Project
+
+_MAX_HOSTS: Final = 32
+_MAX_PROJECTS: Final = 200
+_MAX_SECRETS: Final = 1000  # in all projects of a host
+_MAX_STORED_BYTES: Final = 256 << 10  # for all hosts of a machine
+_REVISION_BYTES: Final = 6  # so that every JSON parser reads the number exactly
+
+
+class ReportParams(Params):
+    host: Annotated[str, Field("Name of the reporting host and user, such as root@nas.")] = ""
+    projects: Annotated[dict[str, Any], Field(
+        "The host's projects by name. Each has secrets, the delivered versions by path, and may have a failure: "
+        f"{', '.join(FAILURES)}. files_only says that it has no command, and edited that a file keeps edits. "
+        "A failure may have the keyword of a cause, the services that have it, and the services to recreate. "
+        "Without projects, the host's report is deleted."
+    )] = field(default_factory=dict)  # fmt: skip
+    unchanged_host: Annotated[str, Field(
+        "Name of a host whose last report still holds, instead of the other parameters. The response has only the "
+        "digest, which changes when the stored report or one of its revisions does."
+    )] = ""  # fmt: skip
+
+
+class MachineReportRoutes(RouteGroup):
+    router: Router
+    identity: IdentityStore
+    machine_reports: MachineReports
+
+    @update("machine-report", any_token=True, own_account=True, not_in_vault=True)
+    async def report_projects(self, req: CoreRequest, p: ReportParams) -> dict[str, Any]:
+        """Report which versions of its secrets a host has, with the token of the machine's own AppRole login.
+
+        The response has a revision for each secret, which is an opaque number that changes when the secret does. It
+        is 0 if the secret is missing or the token may not read it, and absent if the secret has no versions. A report
+        that equals the previous one writes nothing to storage.
+        """
+        alias_id, reports = await self._alias_id(req), self.machine_reports
+        view, now = self.identity.view(req), self.clock.time()
+        report = await reports.stored.get(IntactView(view), alias_id)
+        if report and p.unchanged_host in report.hosts:
+            reports.record_contact(alias_id, report, p.unchanged_host, now)
+            return {"digest": _digest(*await self._with_revisions(req, report.hosts[p.unchanged_host]["projects"]))}
+        projects, revisions = await self._with_revisions(req, _parse_projects(p))
+        report = report or MachineReport(req.caller.meta["role_name"])
+        if projects and not report.hosts:  # A machine that has lost its access must still be able to report that.
+            self._require_access(req)
+        previous = report.hosts[p.host]["projects"] if p.host in report.hosts else {}
+        for name, project in projects.items():
+            if project["failure"]:
+                project["failing_since"] = (name in previous and previous[name]["failing_since"]) or now
+        if projects != previous:
+            hosts = {**report.hosts, p.host: Host(projects=projects, time=now)}
+            report = replace(report, hosts={name: host for name, host in hosts.items() if host["projects"]})
+            if len(report.hosts) > _MAX_HOSTS or len(report.dump()) > _MAX_STORED_BYTES:
+                raise InvalidRequest(
+                    f"the reports of a machine are limited to {_MAX_HOSTS} hosts and {_MAX_STORED_BYTES >> 10} KiB; "
+                    f"to delete those of former hosts, run: caveau machine tune {report.name} -clear-reports"
+                )
+            reports.stored.put(view, alias_id, report)
+        reports.record_contact(alias_id, report, p.host, now)
+        return {"digest": _digest(projects, revisions), "revisions": revisions}
+
+    async def _with_revisions(
+        self, req: CoreRequest, projects: dict[str, Project]
+    ) -> tuple[dict[str, Project], dict[str, int]]:
+        """Return the projects without the versions of secrets that the caller may not read, and the revisions."""
+        projects, revisions, yielder = deepcopy(projects), dict[str, int](), CooperativeYield()
+        for project in projects.values():
+            for path in project["secrets"]:
+                await yielder.maybe_yield()
+                if not self.machine_reports.is_readable(path, Subrequests(req).may):
+                    # It is never compared, because the public count of problems would reveal its versions.
+                    project["secrets"][path], revisions[path] = None, 0
+                elif (times := await self.machine_reports.version_times(path)) is not None:
+                    revisions[path] = _revision(times)
+        return projects, revisions
+
+    def _require_access(self, req: CoreRequest) -> None:
+        """Raise PermissionDenied for a token with nothing to deliver, whose reports could only cause false alarms."""
+        points = (mount.point for mount in self.router if isinstance(mount.engine, KvBackend))
+        if not any(map(existing(req.acl).grants_under, points)):
+            raise PermissionDenied(hint="Only a machine with access to a KV mount can begin to send reports.")
+
+    async def _alias_id(self, req: CoreRequest) -> str:
+        """Return the ID of the alias with which the caller has logged in. Raises PermissionDenied."""
+        token = req.caller
+        mount = self.router.get(token.path.removesuffix("login"))
+        # An entity of another namespace is not found.
+        profile = await self.identity.profile(self.identity.view(req), token.entity_id) if token.entity_id else None
+        is_approle = mount is not None and mount.entry.type == "approle" and not mount.entry.registered
+        if not (mount and is_approle and profile and (alias := profile.aliases.get(mount.entry.accessor))):
+            raise PermissionDenied(hint="Only the token of an AppRole login can send a report.")
+        return alias.id
+
+
+def _parse_projects(p: ReportParams) -> dict[str, Project]:
+    """Raises InvalidRequest."""
+    _check_name(p.host)
+    projects, count = dict[str, Project](), 0
+    for name, fields in p.projects.items():
+        if not isinstance(fields, dict) or not isinstance(secrets := fields.get("secrets", {}), dict):
+            raise InvalidRequest("each project and its secrets must be an object")
+        count += len(secrets)
+        if len(projects) == _MAX_PROJECTS or count > _MAX_SECRETS:
+            raise InvalidRequest(f"a report is limited to {_MAX_PROJECTS} projects and {_MAX_SECRETS} secrets")
+        for text in (name, *secrets):
+            _check_name(text)
+        if not all(type(version) is int and 0 <= version < 2**53 for version in secrets.values()):
+            raise InvalidRequest("each version must be an integer that is not negative")
+        failure = fields.get("failure") or ""
+        is_known = failure in ("", *FAILURES)  # A newer client may have more keywords.
+        projects[name] = Project(secrets=dict(secrets), failure=failure if is_known else "other", failing_since=0.0)
+        for flag in ("edited", "files_only"):
+            if fields.get(flag):
+                projects[name][flag] = True
+        if failure and (diagnosis := parse_diagnosis(fields)):
+            projects[name]["diagnosis"] = diagnosis
+    return projects
+
+
+def _check_name(name: str) -> None:
+    if not (0 < len(name) <= MAX_NAME_LENGTH and name.isprintable()):
+        raise InvalidRequest(f"each host, project and path must have 1 to {MAX_NAME_LENGTH} printable characters")
+
+
+def _digest(projects: Mapping[str, Project], revisions: Mapping[str, int]) -> int:
+    content = json.dumps([projects, revisions], sort_keys=True).encode()
+    return int.from_bytes(hashlib.sha256(content).digest()[:_REVISION_BYTES])
+
+
+def _revision(times: Mapping[int, str]) -> int:
+    """The version alone would repeat after a restore. A string would add a long hash to each audit entry."""
+    if not times:
+        return 0
+    return int.from_bytes(hashlib.sha256(repr(max(times.items())).encode()).digest()[:_REVISION_BYTES])

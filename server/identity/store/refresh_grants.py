@@ -1,0 +1,117 @@
+"""The stored state of OIDC refresh tokens. ``oidc/refresh.py`` issues and rotates the tokens.
+
+A grant stands for one login of a user to an application, and for all refresh tokens that descend from that login.
+Grants are stored with the entities and not with the OIDC provider, because they are revoked with entities and sessions.
+
+    identity/refresh-grant/<entity>/<name>    a RefreshGrant
+    identity/refresh-session/<token key>      id of the entity that has grants from this session
+
+An entity has a limited number of grants, and each new grant replaces the expired ones, so no timer deletes them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from dataclasses import field
+from typing import Final
+
+from ....common.clock import Clock
+from ....common.records import record_class
+from ....framework.storage import ReadView, View
+from ....framework.stored_record import StoredRecord, later_field
+from ....framework.toolkit.intact_reads import IntactView, get_intact, is_stored
+from ...access.tokens.entry import AliasMetadata, TokenEntry
+from ...mounts.layout import token_namespace_prefix
+
+MAX_GRANTS_PER_ENTITY: Final = 100
+SESSIONS_FOLDER: Final = "identity/refresh-session/"
+
+
+@record_class(frozen=True, slots=True)
+class RefreshGrant(StoredRecord):
+    """What an application may obtain with its current refresh token. Times are in seconds since the epoch."""
+
+    provider: str
+    client_id: str
+    client_instance: str
+    scopes: tuple[str, ...]
+    session: str  # key of the token with which the user authorized the application
+    alias_id: str  # the alias with which the user logged in
+    auth_time: int
+    creation_time: float
+    expire_time: float
+    rotation_time: float
+    rotation_key: str = field(repr=False)  # derives each refresh token from its predecessor
+    token_hash: str = ""
+    previous_token_hash: str = ""
+    account: tuple[str, ...] = later_field((), ignorable=True)  # see ``StoresAccounts``
+    alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
+
+
+class RefreshGrants:
+    """The grants of the namespace with the storage ``prefix``."""
+
+    def __init__(self, prefix: str) -> None:
+        self._prefix = prefix
+
+    async def get(self, view: ReadView, entity_id: str, name: str) -> RefreshGrant | None:
+        """Return a grant, even if it has expired, or None if it was revoked."""
+        raw = await view.get(self._folder(entity_id) + name)
+        return None if raw is None else RefreshGrant.load(raw)
+
+    def put(self, view: View, entity_id: str, name: str, grant: RefreshGrant) -> None:
+        view.put(self._folder(entity_id) + name, grant.dump())
+
+    def delete(self, view: View, entity_id: str, name: str) -> None:
+        view.delete(self._folder(entity_id) + name)
+
+    async def add(self, view: View, entity_id: str, name: str, grant: RefreshGrant, now: float) -> None:
+        """Store a new grant. Deletes the entity's expired grants and, at the limit, the least recently used one."""
+        grants = await self._items(view, entity_id)
+        unexpired = [other for other in grants if grants[other].expire_time > now]
+        unexpired.sort(key=lambda other: grants[other].rotation_time, reverse=True)
+        for other in grants.keys() - unexpired[: MAX_GRANTS_PER_ENTITY - 1]:
+            self.delete(view, entity_id, other)
+        self.put(view, entity_id, name, grant)
+        view.put(_session_key(grant.session), entity_id.encode())
+
+    async def revoke(self, view: View, entity_id: str, where: Callable[[RefreshGrant], bool] = lambda _: True) -> None:
+        """Delete all grants of an entity, or those that ``where`` selects. A damaged one might be among those."""
+        for name in await view.list(self._folder(entity_id)):
+            grant = await self.get(IntactView(view), entity_id, name)
+            if grant is None or where(grant):
+                self.delete(view, entity_id, name)
+
+    async def holders(self, view: ReadView) -> list[str]:
+        return [folder.removesuffix("/") for folder in await view.list(f"{self._prefix}identity/refresh-grant/")]
+
+    async def _items(self, view: ReadView, entity_id: str) -> dict[str, RefreshGrant]:
+        """Return the grants of an entity by name."""
+        names = await view.list(self._folder(entity_id))
+        return {name: grant for name in names if (grant := await self.get(view, entity_id, name))}
+
+    def _folder(self, entity_id: str) -> str:
+        return f"{self._prefix}identity/refresh-grant/{entity_id}/"
+
+
+async def revoke_session_grants(view: View, tokens: Sequence[TokenEntry], clock: Clock) -> None:
+    """Revoke the grants of the sessions among ``tokens``, which are being deleted.
+
+    A session that has merely expired keeps its grants. Otherwise, using an application would require keeping Caveau's
+    own UI open.
+    """
+    # The placeholder of a damaged token is used up, and has no entity.
+    candidates = [token for token in tokens if token.entity_id or token.num_uses < 0]
+    sessions = [token for token in candidates if await is_stored(view, _session_key(token.key))]
+    revoked = {token.key for token in tokens if not (token.expire_time and clock.is_due(token.expire_time))}
+    for token in sessions:
+        if token.key in revoked:
+            grants = RefreshGrants(token_namespace_prefix(token.key))
+            holder = await get_intact(view, _session_key(token.key))
+            for entity_id in [holder.decode()] if holder else await grants.holders(view):
+                await grants.revoke(view, entity_id, lambda grant: grant.session in revoked)
+        view.delete(_session_key(token.key))
+
+
+def _session_key(token_key: str) -> str:
+    return f"{token_namespace_prefix(token_key)}{SESSIONS_FOLDER}{token_key}"

@@ -1,0 +1,1 @@
+"""Users: adding, inviting and offboarding them, their sessions, and the recovery of their logins."""

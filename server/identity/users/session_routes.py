@@ -1,0 +1,179 @@
+"""The routes that list and revoke sessions."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Annotated, Final
+
+from ....common.clock import rfc3339
+from ....common.errors import InvalidRequest, PermissionDenied
+from ....framework import Field, NoParams, Params, Response, read, update
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests, constant_handler
+from ...access.tokens.entry import TokenEntry
+from ...mounts.route_groups import RouteGroup
+from ..accounts import Accounts, name_list, visible_name
+from ..base import EntityId
+from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.sessions import Scope, Sessions
+from ..store.records import Entity
+from ..store.store import IdentityStore
+
+_MAX_LISTED_SESSIONS: Final = 1000
+
+
+class RevokeParams(Params):
+    accessor: Annotated[str, Field("Accessor of the session to revoke.")] = ""
+    all: Annotated[bool, Field("Revoke all sessions, except the one that makes this request.")] = False
+
+
+class EntityRevokeParams(EntityId, RevokeParams):
+    pass
+
+
+class SessionRoutes(RouteGroup):
+    identity: IdentityStore
+    accounts: Accounts
+    sessions: Sessions
+    revoker: CredentialRevoker
+
+    @read("self/sessions", any_token=True, own_account=True, node="active", not_in_vault=True)
+    async def list_own_sessions(self, req: CoreRequest, p: NoParams) -> Response:
+        """List the sessions of the caller's entity, newest first.
+
+        The default policy does not allow this, because machines that share an entity could then revoke each other's
+        tokens. To let users manage their sessions from every auth method, allow read here and update on
+        identity/self/sessions/revoke. Batch and orphan tokens are not sessions.
+        """
+        entity, mounts = await self._authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
+        scopes = await self.sessions.scopes(req, entity, mounts, damaged := set[str]())
+        return await self._sessions_response(req, scopes, await self.sessions.of(scopes), damaged)
+
+    @update("self/sessions/revoke", any_token=True, own_account=True, not_in_vault=True)
+    async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> Response:
+        """Revoke one session of the caller's entity, or all others, with their child tokens and leases."""
+        entity, mounts = await self._authorize_own_sessions(req, "update", "sys/leases/revoke/{login}/session")
+        return await self._revoke(req, p, entity, mounts, is_own=True)
+
+    @read("entity/id/{id}/sessions", node="active", not_in_vault=True)
+    async def list_entity_sessions(self, req: CoreRequest, p: EntityId) -> Response:
+        """List the sessions of an entity, newest first.
+
+        The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
+        """
+        scopes = await self.sessions.scopes(req, await self.identity.entity(req, p.id), None, damaged := set[str]())
+        sessions = await self.sessions.of(scopes)
+        subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
+        listed = await subrequests.send("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
+        visible = set(listed.data["keys"])
+        sessions = [session for session in sessions if session.accessor in visible]
+        for session in sessions[:_MAX_LISTED_SESSIONS]:
+            await subrequests.send(
+                "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
+            )
+        return await self._sessions_response(req, scopes, sessions, damaged)
+
+    @update("entity/id/{id}/sessions/revoke", revokes=True, not_in_vault=True)
+    async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> Response:
+        """Revoke one session of an entity, or all of them, with their child tokens and leases.
+
+        The caller must also be allowed to use auth/token/revoke-accessor. Unless that applies to any accessor, batch
+        tokens stay valid, and the response has batch_tokens_kept=true if the entity may have any.
+        """
+        return await self._revoke(req, p, await self.identity.entity(req, p.id))
+
+    async def _revoke(
+        self,
+        req: CoreRequest,
+        p: RevokeParams,
+        entity: Entity,
+        mounts: Collection[str] | None = None,
+        *,
+        is_own: bool = False,
+    ) -> Response:
+        """Revoke the sessions that a request selects. Raises InvalidRequest unless it has a valid accessor or
+        ``all``."""
+        if bool(p.accessor) == p.all:
+            raise InvalidRequest("provide either accessor or all=true")
+        if p.all:
+            revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
+            if not (is_own or revoked.sessions or revoked.keeps_batch):
+                await self.sessions.authorize(req, ["*"])  # This stands for the batch tokens in the audit log.
+            remaining: dict[str, object] = {"batch_tokens_kept": True} if revoked.has_batch else {}
+            if not is_own:
+                remaining["notice"] = (
+                    f"{UNTRACKED_NOTICE} Its webhooks, invitations, join codes and join tokens stay valid too."
+                )
+            warnings = [*revoked.warnings, *await self._other_login_warnings(req, entity, mounts)]
+            return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=warnings)
+        scopes = await self.sessions.scopes(req, entity, mounts, set())
+        await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)
+        return Response({"revoked_sessions": 1})
+
+    async def _other_login_warnings(
+        self, req: CoreRequest, entity: Entity, mounts: Collection[str] | None
+    ) -> list[str]:
+        """Name the logins whose sessions stay valid, because the caller may manage only those of ``mounts``."""
+        if mounts is None:
+            return []
+        logins = await self.accounts.logins(req, entity, damaged=set())  # The revocation has reported any damage.
+        others = [
+            visible_name(req, entity, each) for each in logins if each.accessor not in mounts and not each.is_purged
+        ]
+        warning = f"Any sessions of these logins stay valid, unless an administrator revokes them: {name_list(others)}."
+        return [warning] if others else []
+
+    async def _authorize_own_sessions(
+        self, req: CoreRequest, lease_op: str, lease_path: str
+    ) -> tuple[Entity, set[str] | None]:
+        """Return the caller's entity, and the accessors of the auth mounts whose sessions it may manage (None for all).
+
+        Many machines can share an entity, so having one is not enough. A policy rule for the request's path covers all
+        sessions. Permission for the leases of the caller's own userpass logins, which the UI of earlier releases
+        granted, covers only those logins. Raises PermissionDenied without either, and InvalidRequest if the token has
+        no entity.
+        """
+        caller = req.caller
+        if not caller.entity_id or caller.namespace != req.namespace.token_id:
+            raise InvalidRequest("this token has no entity in this namespace")
+        entity = (await self.identity.enabled_profile(self.identity.view(req), caller.entity_id)).entity
+        if req.decision is not None and req.decision.path:
+            return entity, None
+        mounts = {
+            login.accessor
+            for login in await self.accounts.logins(req, entity, former=False)
+            if login.mount is not None
+            and login.mount.entry.type == "userpass"
+            and login.alias == entity.alias_on(login.accessor)
+            and Subrequests(req).may(lease_op, lease_path.replace("{login}", f"{login.point}login/{login.name}"))
+        }
+        if not mounts:
+            raise PermissionDenied(hint=f"this request requires the capability {req.op} for {req.logical_request.path}")
+        return entity, mounts
+
+    async def _sessions_response(
+        self, req: CoreRequest, scopes: Sequence[Scope], sessions: Sequence[TokenEntry], damaged: set[str]
+    ) -> Response:
+        """Build the response that lists sessions, marking the caller's as current, and the user's webhooks."""
+        current = await self.sessions.of_caller(req, scopes)
+        entries = [
+            {
+                "accessor": session.accessor,
+                "browser": session.browser,
+                "current": session.key in current,
+                "display_name": session.display_name,
+                "expire_time": rfc3339(session.expire_time) if session.expire_time else None,
+                "issue_time": rfc3339(session.creation_time),
+                "path": session.path,
+            }
+            for session in sessions[:_MAX_LISTED_SESSIONS]
+        ]
+        warnings = (
+            [f"Only the newest {_MAX_LISTED_SESSIONS} sessions are listed."]
+            if len(sessions) > _MAX_LISTED_SESSIONS
+            else []
+        )
+        if damaged:
+            warnings.append("A record of former logins is damaged, so this list may be incomplete.")
+        webhooks = self.revoker.webhooks_of(req, scopes[0].entity)
+        return Response({"sessions": entries, "total": len(sessions), "webhooks": webhooks}, warnings=warnings)

@@ -1,0 +1,1 @@
+"""The lockdown, which replaces leaked keys and revokes every token."""

@@ -1,0 +1,1 @@
+"""``server -dev``, with its TLS certificates, its cluster and the controls for tests."""

@@ -1,0 +1,145 @@
+"""The faults that a test can inject into the requests to a dev server: errors, delays and dropped connections."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, NoReturn
+
+from ....common.errors import CaveauError, InvalidRequest
+from ....common.formats.globs import matches
+from ....common.records import record_class
+from ....framework.wire import parse_duration
+from ...http.http_request import HttpRequest
+from ...http.request_headers import RequestHeaders
+from ..edge.parsing import parse_query, pop_read_operation
+
+if TYPE_CHECKING:
+    from ...namespaces.namespaces import Namespaces
+
+_MAX_DELAY_SECONDS = 60.0
+_FIELDS = ("path", "method", "status", "body", "headers", "delay", "drop", "times")
+_DEFAULT_BODY = {"errors": ["this failure was injected by a test"]}
+_HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
+
+
+@record_class(slots=True)
+class Fault:
+    """An injected fault for the requests that match ``path``."""
+
+    path: str
+    status: int
+    delay: float  # seconds
+    drop: str  # what is lost when the connection is dropped: "request" or "response"; empty to keep the connection
+    times: int  # number of requests to affect; negative for no limit
+    methods: frozenset[str]  # empty for all
+    body: bytes
+    headers: Mapping[str, str]
+    triggered: int = 0  # number of requests affected so far
+
+    def applies_to(self, request: HttpRequest, api_path: str, secret_path: str | None) -> bool:
+        """Return whether a request is affected. ``secret_path`` is the result of ``kv_secret_path`` for it."""
+        if self.methods and self.methods.isdisjoint(_methods_of(request)):
+            return False
+        return self.triggered != self.times and (
+            matches(api_path, [self.path])
+            or (secret_path is not None and matches(secret_path.rstrip("/"), [self.path.rstrip("/")]))
+        )
+
+    @classmethod
+    def parse(cls, spec: Any) -> Fault:
+        """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
+        try:
+            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), _seconds(spec.get("delay", 0))
+            times, drop = int(spec.get("times", -1)), spec.get("drop", "")
+        except (AttributeError, TypeError, ValueError):
+            raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
+        if unknown := spec.keys() - _FIELDS:
+            raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are {', '.join(_FIELDS)}")
+        has_own_response = "body" in spec or "headers" in spec
+        if has_own_response and not 200 <= status <= 599:
+            raise InvalidRequest("body and headers need a status between 200 and 599")
+        if status and not has_own_response and not 400 <= status <= 599:
+            raise InvalidRequest("status must be between 400 and 599, unless the fault has a body or headers")
+        if not 0 <= delay <= _MAX_DELAY_SECONDS:
+            raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
+        if drop not in ("", "request", "response"):
+            raise InvalidRequest('drop must be "request" or "response"')
+        path = path.removeprefix("/").removeprefix("v1/")
+        methods, headers = _parse_methods(spec.get("method", [])), _parse_headers(spec.get("headers", {}))
+        body = spec.get("body", _DEFAULT_BODY)
+        text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
+        return cls(path, status, delay, drop, times, methods, text.encode(), headers)
+
+
+def _same_method(method: str) -> str:
+    """The API treats PUT as POST, and each client uses only one of them."""
+    return "POST" if method == "PUT" else method
+
+
+def _methods_of(request: HttpRequest) -> set[str]:
+    """Return the methods that select a request. Many clients list with GET and ``?list=true``."""
+    methods = {_same_method(request.method)}
+    if request.method == "GET":
+        with suppress(InvalidRequest):  # the request will fail for the same reason
+            methods.add(pop_read_operation(parse_query(request.raw_path.partition("?")[2])).upper())
+    return methods
+
+
+def _parse_methods(value: Any) -> frozenset[str]:
+    methods = value if isinstance(value, list) else [value]
+    if not all(isinstance(method, str) and method.isalpha() for method in methods):
+        raise InvalidRequest("method must be an HTTP method, such as POST, or a list of them")
+    return frozenset(_same_method(method.upper()) for method in methods)
+
+
+def _parse_headers(value: Any) -> dict[str, str]:
+    if not isinstance(value, dict) or not all(isinstance(text, str | int) for text in value.values()):
+        raise InvalidRequest("headers must map names to strings")
+    headers = {name: str(text) for name, text in value.items()}
+    if not all(_HEADER_NAME.fullmatch(name) and text.isprintable() for name, text in headers.items()):
+        raise InvalidRequest("a header has a name or a control character that HTTP does not allow")
+    if any(name.lower() in ("content-length", "transfer-encoding") for name in headers):
+        raise InvalidRequest("the server sets the headers Content-Length and Transfer-Encoding itself")
+    return headers
+
+
+def _seconds(delay: Any) -> float:
+    try:
+        return float(delay)
+    except ValueError:
+        return parse_duration(delay)
+
+
+async def kv_secret_path(namespaces: Namespaces, request: HttpRequest, api_path: str) -> str | None:
+    """Return the path that ``caveau kv`` and ``seed`` use for the KV version 2 secret of a request, if it has one.
+
+    For example, ``secret/data/shop/db`` and ``secret/metadata/shop/db`` both give ``secret/shop/db``.
+    """
+    try:
+        header = "" if namespaces.tree.unused else RequestHeaders.read(request.headers).namespace
+        namespace, path = namespaces.tree.find(header, api_path)
+        match = (await namespaces.tenant(namespace)).router.match(path)
+    except CaveauError:  # the request will fail for the same reason
+        return None
+    if match is None:
+        return None
+    mount, rest = match
+    _, slash, name = rest.partition("/")
+    if not slash or mount.entry.type != "kv" or (mount.entry.options or {}).get("version") != "2":
+        return None
+    return api_path.removesuffix(rest) + name
+
+
+def drop_connection(request: HttpRequest) -> NoReturn:
+    """Close the request's connection without a response. Raises ConnectionResetError, which stops the connection's
+    task as if the client had disconnected.
+    """
+    connection = request.protocol
+    connection.outbox.flush()  # the responses to earlier requests
+    if connection.transport is not None:
+        connection.transport.abort()
+        connection.transport = None
+    raise ConnectionResetError("the connection was dropped by a test")

@@ -1,0 +1,23 @@
+"""Messages about YAML name the characters that an editor does not show."""
+
+import pytest
+from caveau.server.apply.documents import parse
+from caveau.server.apply.entry import ConfigFilesError
+
+
+def test_a_tab_is_named():
+    with pytest.raises(ConfigFilesError, match="Line 2 is indented with a tab"):
+        list(parse("a.yaml", "secret/a:\n\tb: 1\n"))
+
+
+@pytest.mark.parametrize("fields", ["\xa0\xa0b: 1", "  b:\xa01", "  b:\xa01\n  c: 2", "\xa0 b: 1\n  c: 2"])
+def test_a_no_break_space_is_named(fields):
+    with pytest.raises(ConfigFilesError, match="ine 2 has a no-break space"):
+        list(parse("a.yaml", f"secret/a:\n{fields}\n"))
+
+
+def test_a_no_break_space_in_a_valid_object_is_kept():
+    warnings = []
+    (item,) = parse("a.yaml", "secret/a:\n  \xa0b: 1\xa0kg\n  c: '\xa0'", warnings.append)
+    assert item.value == {"\xa0b": "1\xa0kg", "c": "\xa0"}
+    assert [warning.split()[0] for warning in warnings] == ["a.yaml:2:"]

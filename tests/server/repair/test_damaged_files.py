@@ -1,0 +1,200 @@
+"""Damage in the SQLite file that encryption does not reveal, and snapshots of damaged or full disks."""
+
+from __future__ import annotations
+
+import asyncio
+import sqlite3
+from contextlib import asynccontextmanager, closing, suppress
+
+import orjson
+import pytest
+from caveau.common.errors import DamagedEntry, InvalidRequest, NeedsLeader, StorageDamaged, StoreError, Unavailable
+from caveau.storage.data_file import StoredRows
+from caveau.storage.schema import CREATE, run_in_transaction
+from caveau.storage.snapshots.survey import Survey
+from caveau.tests.server.damaging import damage
+from caveau.tests.server.harness import Server
+from caveau.tests.server.snapshots.snapshotting import (
+    KINDS,
+    in_chunks,
+    members,
+    on_disk,
+    put,
+    restore,
+    save,
+    value,
+)
+from caveau.tests.storage.full_disk import file_size_limit
+
+from .test_damaged_entries import DENY, repair, verify
+
+pytestmark = pytest.mark.heavy
+
+PAGE_BYTES = 4096
+DENY_KEY = b"namespaces/root/sys/policy/deny"
+
+
+@asynccontextmanager
+async def restarted_after(change, directory):
+    """Yield a server whose file was passed through ``change``, and a token whose deny policy protects a secret."""
+    async with on_disk("sqlite", directory) as first:
+        await put(first, "wifi", "1")
+        await first.policy("allow", 'path "kv-v2/*" { capabilities = ["read"] }')
+        await first.policy("deny", DENY.replace("kv/", "kv-v2/data/"))
+        token = await first.token(["allow", "deny"])
+    file = directory / "caveau.sqlite3"
+    await asyncio.to_thread(lambda: file.write_bytes(change(file.read_bytes())))
+    async with on_disk("sqlite", directory, start=False) as server:
+        server.keys, server.root = first.keys, first.root
+        await server.unseal()
+        yield server, token
+
+
+def flip_in_key(position, bit):
+    damaged = bytearray(DENY_KEY)
+    damaged[position] ^= bit
+    return lambda content: content.replace(DENY_KEY, damaged)
+
+
+async def metadata(snapshot):
+    return orjson.loads((await members(snapshot))["meta.json"])
+
+
+async def restore_incomplete(server: Server, snapshot):
+    await server.call("update", "sys/storage/raft/snapshot", {"allow_incomplete": True}, content=in_chunks(snapshot))
+
+
+@pytest.mark.parametrize(("position", "bit"), [(-1, 1), (-1, 0x80), (-4, 2), (-6, 2), (-6, 8)])
+async def test_a_policy_with_a_damaged_key_still_denies_also_after_a_restore(tmp_path, position, bit):
+    async with restarted_after(flip_in_key(position, bit), tmp_path) as (server, token):
+        with pytest.raises(StorageDamaged, match="caveau operator"):
+            await server.call("read", "kv-v2/data/wifi", token=token)
+        assert server.core.storage_health.damaged
+        await restore_incomplete(server, await save(server))
+        assert (await server.call("update", "sys/capabilities", {"token": token, "path": "kv-v2/data/wifi"})).data[
+            "capabilities"
+        ] == ["deny"]
+
+
+async def test_repair_gives_an_entry_its_key_back(tmp_path):
+    async with restarted_after(flip_in_key(-1, 1), tmp_path) as (server, _):
+        assert await verify(server) == ["policy denx"]
+        assert await repair(server) == {"policy denx": "repaired"}
+        assert (await server.call("list", "sys/policies/acl")).data["keys"] == ["allow", "default", "deny", "root"]
+
+
+async def test_a_deletion_fails_if_it_would_miss_an_entry_with_a_damaged_key(tmp_path):
+    async with on_disk("sqlite", tmp_path) as server:
+        await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+        await server.call("update", "auth/userpass/users/ann", {"password_hash": "$2a$05$" + "a" * 53})
+    file = tmp_path / "caveau.sqlite3"
+    await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes().replace(b"/user/ann", b"/user/ano")))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys, restarted.root = server.keys, server.root
+        await restarted.unseal()
+        with pytest.raises(StorageDamaged, match="caveau operator"):  # otherwise, a repair would revive the user
+            await restarted.call("delete", "auth/userpass/users/ann")
+
+
+async def test_a_policy_that_a_page_header_hides_grants_nothing(tmp_path):
+    def hide_deny_policy(content):
+        """Remove the policy's cell from the list of cells in its page."""
+        start = content.index(DENY_KEY) // PAGE_BYTES * PAGE_BYTES
+        page = bytearray(content[start : start + PAGE_BYTES])
+        header, count = 8 if page[0] == 10 else 12, int.from_bytes(page[3:5])
+        cells = [page[header + 2 * n : header + 2 * n + 2] for n in range(count)]
+        cells.remove(max(cell for cell in cells if int.from_bytes(cell) < page.index(DENY_KEY)))
+        page[3:5], page[header : header + 2 * len(cells)] = len(cells).to_bytes(2), b"".join(cells)
+        return content[:start] + page + content[start + PAGE_BYTES :]
+
+    async with restarted_after(hide_deny_policy, tmp_path) as (server, token):
+        with pytest.raises(StorageDamaged, match="caveau operator repair"):
+            await server.call("read", "kv-v2/data/wifi", token=token)
+        assert await value(server, "wifi") == "1"
+        assert (await metadata(await save(server)))["damaged_pages"] is True
+
+
+def test_all_rows_outside_a_damaged_page_are_read(tmp_path):
+    file, rows = tmp_path / "state", {f"folder{n % 7}/{n}": b"%100d" % n for n in range(400)}
+    with closing(sqlite3.connect(file, isolation_level=None)) as writer:
+        writer.execute("PRAGMA secure_delete = ON")
+        run_in_transaction(writer, CREATE)
+        writer.execute("BEGIN")
+        writer.executemany("INSERT INTO entries VALUES (?, ?)", rows.items())
+        writer.execute("COMMIT")
+        writer.execute("VACUUM")
+    intact = file.read_bytes()
+    leaves = [start for start in range(PAGE_BYTES, len(intact), PAGE_BYTES) if intact[start] == 10]
+    assert len(leaves) > 5
+    for start in leaves:
+        content = intact[:start] + bytes(PAGE_BYTES) + intact[start + PAGE_BYTES :]
+        file.write_bytes(content)
+        with closing(StoredRows(sqlite3.connect(file))) as stored:
+            found = [(key.decode(), value) for key, value in stored]
+            assert stored.has_damaged_pages()
+        page = intact[start : start + PAGE_BYTES]
+        lost = int.from_bytes(page[3:5])
+        assert set(found) <= set(rows.items())
+        # The row between two pages is stored in their parent, and SQLite reaches it only through one of them.
+        assert len(rows) - lost - 2 <= len(set(found)) == len(found) <= len(rows) - lost
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_an_incomplete_snapshot_is_marked_and_needs_a_flag(kind, tmp_path):
+    async with on_disk(kind, tmp_path) as server:
+        for name in ("wifi", "printer"):
+            await put(server, name, "1")
+        await damage(server, "versions/wifi/1")
+        snapshot = await save(server)
+        assert (await metadata(snapshot))["damaged_entries"] == 1
+        assert server.core.storage_health.damaged
+        await put(server, "printer", "2")
+        for force in (False, True):
+            with pytest.raises(InvalidRequest, match="-allow-incomplete"):
+                await restore(server, snapshot, force=force)
+        await restore_incomplete(server, snapshot)
+        assert await value(server, "printer") == "1"
+        with pytest.raises(DamagedEntry):
+            await value(server, "wifi")
+
+
+async def test_a_damaged_snapshot_of_an_earlier_release_is_rejected(tmp_path, monkeypatch):
+    async with on_disk("sqlite", tmp_path) as server:
+        await put(server, "wifi", "1")
+        await damage(server, "versions/wifi/1")
+        with monkeypatch.context() as patch:  # earlier releases did not look at the entries
+            patch.setattr(Survey, "damaged", property(lambda _: [], lambda *_: None))
+            snapshot = await save(server)
+        assert "incomplete" not in await metadata(snapshot)
+        with pytest.raises(InvalidRequest, match="has damaged entries"):
+            await restore(server, snapshot)
+
+
+async def put_when_writable(server, name, text):
+    """A Raft node steps down if a background write meets the full disk, and then needs an election to recover."""
+    async with asyncio.timeout(120):
+        while True:
+            with suppress(NeedsLeader, StoreError, Unavailable):
+                return await put(server, name, text)
+            await asyncio.sleep(0.01)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_a_snapshot_can_be_downloaded_when_the_disk_is_full(kind, tmp_path):
+    async with on_disk(kind, tmp_path) as server:
+        await put(server, "wifi", "acknowledged")
+        with file_size_limit(0):
+            snapshot = await save(server)
+        await put_when_writable(server, "wifi", "later")
+        await restore(server, snapshot)
+        assert await value(server, "wifi") == "acknowledged"
+
+
+@pytest.mark.parametrize("kind", KINDS)
+async def test_failing_writes_are_reported_and_snapshots_still_work(kind, tmp_path):
+    async with on_disk(kind, tmp_path) as server:
+        with file_size_limit(0):
+            with suppress(StoreError):
+                await put(server, "wifi", "1")
+            assert (await server.call("read", "sys/health")).data["storage_writes_failing"] is True
+            assert "incomplete" not in await metadata(await save(server))
