@@ -1,1 +1,0 @@
-import{u as n,r as o,G as t}from"./index-B3A1MNx4.js";function a({href:r=o(t)}){return n("p",{children:n("a",{class:"button main",href:r,children:"Done"})})}export{a as D};
