@@ -16,7 +16,7 @@ import pytest
 pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 ROOT = Path(caveau.__file__).parent
-FOLDERS = ("common", "framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "lab")
+FOLDERS = ("common", "framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "delivery", "lab")
 FILES = [
     ROOT / "__init__.py",
     ROOT / "__main__.py",
