@@ -1,1 +1,1 @@
-"""Parsers and encoders for the data formats that Caveau reads and writes."""
+"""Parsers and encoders for data formats that need a library or the framework. The others are in ``common``."""

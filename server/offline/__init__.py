@@ -1,1 +1,1 @@
-"""The operator commands for a stopped server: adopt, diagnose and repair."""
+"""The operator commands for a stopped server: adopt, diagnose and migrate."""

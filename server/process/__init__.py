@@ -1,5 +1,5 @@
 """The server process: startup, signals, dev mode, workers, listener certificates and the HTTP edge.
 
 ``parts`` creates the store, the seals and the audit devices, and ``frontend`` runs the listeners. ``first_start``
-initializes a new server, ``dev`` and ``dev_server`` are ``server -dev``, and ``migration`` is ``operator migrate``.
+initializes a new server, and ``dev`` is ``server -dev``.
 """

@@ -1,1 +1,1 @@
-"""The ``sys/`` API. Each module defines the routes of one resource, and ``System`` combines them."""
+"""The core of the ``sys/`` API, with a module for each resource. A feature with a folder has its routes there."""

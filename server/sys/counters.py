@@ -1,6 +1,6 @@
 """``sys/internal/counters`` and ``sys/internal/inspect``: token and entity counts, and the routing table.
 
-For client counts, see ``client_counting.py``.
+For client counts, see ``audit/client_counts/routes.py``.
 """
 
 from __future__ import annotations

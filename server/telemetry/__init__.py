@@ -1,1 +1,1 @@
-"""Monitoring: the server's log, metrics, traces and profiles."""
+"""Monitoring: the server's metrics, traces and profiles."""

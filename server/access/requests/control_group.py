@@ -48,7 +48,7 @@ class Approval:
     """One entity's approval. ``time`` is in seconds since the epoch.
 
     ``factors`` has names, which need not be unique and decide nothing. It is stored for a peer with 0.10.0.
-    The approval counts while ``generation`` is the entity's current one (see ``identity/generations.py``).
+    The approval counts while ``generation`` is the entity's current one (see ``identity/store/generations.py``).
     """
 
     entity_id: str

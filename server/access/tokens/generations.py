@@ -8,7 +8,7 @@ a token reads the generation, so it either commits before the revocation or runs
     sys/token/generation/<entity>    a ``Generation``; absent until the first revocation
     sys/token/batch-expiry/<entity>  a time by which its batch tokens expire; it never decides whether one is valid
 
-``identity/session_revocations.py`` deletes the rejected tokens afterwards.
+``identity/credentials/session_revocations.py`` deletes the rejected tokens afterwards.
 """
 
 from __future__ import annotations

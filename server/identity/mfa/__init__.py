@@ -1,6 +1,6 @@
 """Login MFA: ``identity/mfa`` and ``sys/mfa/validate``.
 
-``methods.py`` and ``enforcements.py`` define the routes, and ``identity/mfa_records.py`` the storage.
+``methods.py`` and ``enforcements.py`` define the routes, and ``identity/store/mfa_records.py`` the storage.
 ``enforcer.py`` decides which logins require MFA. ``login.py``, which is only imported if any do, withholds their
 tokens. It verifies credentials with ``factors.py``, which delegates to ``duo.py``, ``okta.py`` and ``pingid.py``. These
 call the external providers through ``remote.py``.
