@@ -174,7 +174,7 @@ def test_files_with_a_byte_order_mark_and_windows_line_ends_are_read(tmp_path: P
     assert load([str(tmp_path / "agent.hcl")]).auto_auth is not None
 
 
-def test_an_invalid_cache_setting_gets_the_restrictive_value(tmp_path: Path) -> None:
+def test_an_invalid_cache_setting_is_rejected(tmp_path: Path) -> None:
     file = tmp_path / "agent.hcl"
     file.write_text("""
         cache {
@@ -182,5 +182,5 @@ def test_an_invalid_cache_setting_gets_the_restrictive_value(tmp_path: Path) -> 
           static_secret_token_capability_refresh_behavior = "pesimistic"
         }
         listener "tcp" { tls_disable = true }""")
-    cache = load([str(file)]).cache
-    assert (cache.disable_caching_dynamic_secrets, cache.static_secret_behavior) == (True, "pessimistic")
+    with pytest.raises(ConfigError, match=r"(?s)agent.hcl:3: disable_caching_dynamic.*agent.hcl:4: static_secret"):
+        load([str(file)])

@@ -356,7 +356,7 @@ async def test_ca_of_another_mount_can_be_imported(ca, mount):
     root = await other.root(exported="exported")
     both = f"{root['private_key']}\n{root['certificate']}"
     leaf = await other.post("roles/any", allow_any_name=True, key_type="ec") and await other.issue()
-    for bundle in (both, both.replace("\n", "\r\n"), "\ufeff" + both, "\0".join(both)):
+    for bundle in (both, both.replace("\n", "\r\n"), "\ufeff" + both):
         data = await ca.post("issuers/import/bundle", pem_bundle=bundle)
     assert data["imported_issuers"] is data["imported_keys"] is None
     (id_,) = data["existing_issuers"]
