@@ -21,8 +21,8 @@ Values = Mapping[str, Mapping[str, Any]]
 class Fingerprints:
     """A client for the fingerprints at ``sys/applied``. It does nothing if the server lacks that endpoint.
 
-    ``stable_name`` returns a name for an object that stays the same if its mount is moved. Fingerprints of 0.8.0
-    and earlier are stored under the path, which is read only if the stable name has none.
+    ``stable_name`` returns a name for an object that stays the same if its mount is moved. Fingerprints of 0.10.0
+    and earlier are stored under the path. That one is read only if the stable name has none, and ``record`` removes it.
     """
 
     def __init__(self, api: Api, stable_name: Callable[[str], str] = str) -> None:
@@ -35,8 +35,10 @@ class Fingerprints:
     async def unchanged(self, values: Values) -> Mapping[str, set[str]]:
         """Return, for each object, the fields whose values match their stored fingerprints."""
         stored: dict[str, list[str]] = {}
-        for batch in self._batches(values, with_paths=True):
-            stored |= (await self._request(f"{_PATH}/compare", batch)).get("unchanged") or {}
+        for batch in _batches(values):
+            by_path = {str(name): fields for name, fields in batch.items()}
+            response = await self._request(f"{_PATH}/compare", by_path | self._by_stable_name(batch))
+            stored |= response.get("unchanged") or {}
         unchanged: dict[str, set[str]] = {}
         for name, fields in values.items():
             stable_name = self._stable_name(name)
@@ -46,15 +48,14 @@ class Fingerprints:
         return unchanged
 
     async def record(self, values: Values) -> None:
-        for batch in self._batches(values):
-            await self._request(_PATH, batch)
+        """Replace the fingerprints of each object. Those of an object without fields are removed."""
+        for batch in _batches(values):
+            # One that remained under the path would vouch for a deleted object's password when it is recreated.
+            removals: dict[str, Mapping[str, Any]] = {str(name): {} for name in batch}
+            await self._request(_PATH, removals | self._by_stable_name(batch))
 
-    def _batches(self, values: Values, *, with_paths: bool = False) -> Iterator[Values]:
-        items = list(values.items())
-        for start in range(0, len(items), _BATCH_SIZE):
-            batch = dict(items[start : start + _BATCH_SIZE])
-            by_path = {str(name): fields for name, fields in batch.items() if with_paths}
-            yield by_path | {self._stable_name(name): fields for name, fields in batch.items()}
+    def _by_stable_name(self, values: Values) -> dict[str, Mapping[str, Any]]:
+        return {self._stable_name(name): fields for name, fields in values.items()}
 
     async def _request(self, path: str, values: Values) -> Mapping[str, Any]:
         """Send ``values`` to a fingerprint endpoint. Return an empty response if the server does not support it."""
@@ -65,3 +66,9 @@ class Fingerprints:
                 raise ApiError(f"{path}: {error}", error.status) from None
             self.is_supported = False
             return {}
+
+
+def _batches(values: Values) -> Iterator[Values]:
+    items = list(values.items())
+    for start in range(0, len(items), _BATCH_SIZE):
+        yield dict(items[start : start + _BATCH_SIZE])
