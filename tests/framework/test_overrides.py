@@ -6,7 +6,7 @@ import sys
 
 import pytest
 from caveau.common.errors import InvalidRequest
-from caveau.engines.database.servers import open_server
+from caveau.engines.database.servers import _load_plugin_class, open_server
 from caveau.framework.server_files import NO_FILES
 from caveau.server.mounts import plugins
 
@@ -37,6 +37,7 @@ def install(tmp_path, monkeypatch):
 
     yield install_plugin
     sys.modules.pop("badges", None)
+    _load_plugin_class.cache_clear()
     plugins.installed.cache_clear()
 
 
@@ -60,6 +61,17 @@ def test_a_database_plugin_with_a_skipped_restriction_is_rejected(install, old, 
     install("DatabaseServer", f"{old} = property(lambda self: 1)")
     with pytest.raises(InvalidRequest, match=f"cannot be loaded: Plugin.{old} .* {new}"):
         open_server("badges", {}, NO_FILES)
+
+
+@pytest.mark.parametrize("name", ["longest_name", "max_username_bytes"])
+def test_a_name_limit_that_the_constructor_assigns_is_not_skipped(install, name):
+    constructor = f"def __init__(self, details, files): self.{name} = 16"
+    install("DatabaseServer", f"{constructor}\n\nPlugin.__abstractmethods__ = frozenset()")
+    if name == "max_username_bytes":
+        assert open_server("badges", {}, NO_FILES).max_username_bytes == 16
+    else:
+        with pytest.raises(InvalidRequest, match="longest_name to max_username_bytes"):
+            open_server("badges", {}, NO_FILES)
 
 
 @pytest.mark.parametrize(

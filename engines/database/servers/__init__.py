@@ -219,4 +219,7 @@ def open_server(plugin: str, details: Mapping[str, Any], files: ServerFiles) -> 
 
     The settings can refer to ``files``, which this reads, so do not call it on the event loop.
     """
-    return _load_plugin_class(plugin)(details, files)
+    server = _load_plugin_class(plugin)(details, files)
+    if hasattr(server, "longest_name"):  # assigned by ``__init__``, so the check of the class has not seen it
+        raise InvalidRequest(f"database plugin {plugin!r} must rename its attribute longest_name to max_username_bytes")
+    return server
