@@ -89,6 +89,9 @@ class StdlibHttpClient(BaseHttpClient):
         self, method: str, url: str, headers: Mapping[str, str], body: bytes | None, timeout: float,
         max_body_bytes: int, canceller: _Canceller,
     ) -> Response:  # fmt: skip
+        url = url.strip()
+        if not url.isprintable():  # urlsplit would drop tabs and line breaks, so that another path is requested
+            raise _InvalidRequest("the URL contains a control character")
         parts = urlsplit(url)
         target = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         defaults = {"User-Agent": USER_AGENT, "Connection": "close"}

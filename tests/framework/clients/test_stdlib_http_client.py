@@ -136,6 +136,14 @@ def test_header_values_are_sent_as_utf8():
         )
 
 
+def test_a_url_is_stripped_but_never_joined_across_a_line_break():
+    with serve_json(lambda request, body: request.path.encode()) as address:
+        for character in "\t\r\n":
+            with pytest.raises(TransportError, match="control character"):
+                fetch(StdlibHttpClient(), "GET", f"http://{address}/a/.{character}./b")
+        assert fetch(StdlibHttpClient(), "GET", f" http://{address}/a \n")[1] == b"/a"
+
+
 def test_only_http_urls_are_opened(tmp_path):
     (tmp_path / "file").write_text("private")
     with pytest.raises(TransportError, match="unknown url type"):
