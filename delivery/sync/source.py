@@ -140,9 +140,10 @@ class Source:
     def _send_report(self, client: Client, body: dict[str, Any]) -> dict[str, Any]:
         """While nothing changes, a digest stands for the report and its response, which keeps the audit log small."""
         if self._receipt and self._receipt.body == body and (digest := self._receipt.data.get("digest")):
-            short = {"unchanged_host": body["host"]}
-            if client.request_data("POST", "identity/machine-report", body=short).get("digest") == digest:
-                return self._receipt.data
+            with suppress(APIError):  # The server rejects it if it no longer has this host's report.
+                short = {"unchanged_host": body["host"]}
+                if client.request_data("POST", "identity/machine-report", body=short).get("digest") == digest:
+                    return self._receipt.data
         self._receipt = _Receipt(body, client.request_data("POST", "identity/machine-report", body=body))
         return self._receipt.data
 
