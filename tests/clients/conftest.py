@@ -110,7 +110,9 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Path:
 @pytest.fixture(scope="session")
 def page_sources(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A copy of the web UI's sources, with its dependencies installed."""
-    return install_node_project(Path(caveau.__file__).parent / "ui", tmp_path_factory.mktemp("page"))
+    root, copy = Path(caveau.__file__).parent, tmp_path_factory.mktemp("page")
+    (copy / "cli").symlink_to(root / "cli")  # The UI imports the CLI's warnings.
+    return install_node_project(root / "ui", copy / "ui")
 
 
 def install_node_project(project: Path, directory: Path) -> Path:

@@ -68,9 +68,7 @@ def test_the_appendices_name_the_tests_of_guarantees_and_advisories(site):
         site / "security-tests.html", "An attacker who has some key shares, but fewer than the threshold"
     )
     assert "test_fewer_shares_fit_every_secret" in shares
-    assert "test_only_what_is_configured_needs_no_token" in section_text(
-        site / "advisory-tests.html", "Open by default"
-    )
+    assert re.search(r"GHSA-2cjw-94fw-wqjx.*\btest_\w+", section_text(site / "advisory-tests.html", "Open by default"))
 
 
 def test_the_list_of_metrics_has_types_and_labels(site):

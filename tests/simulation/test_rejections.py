@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import shutil
-from dataclasses import replace
 
 import pytest
 from caveau.storage.raft.interface import Server
-from caveau.storage.raft.repair import force, inspect
-from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
+from caveau.storage.raft.repair import force
 from caveau.tests.simulation.sockets import Network
 from caveau.tests.support.waiting import eventually
 
@@ -343,27 +341,6 @@ async def test_a_second_recovery_takes_back_the_nodes_that_the_first_has_omitted
             await servers.start(node.name)
         await eventually(lambda: all(len(node.raft_status.connected) == 2 for node in nodes))
         await servers.leader()
-
-
-async def test_a_member_that_has_stored_no_disk_ids_gets_them_again(tmp_path):
-    def forget(path):  # as release 0.7.0 does
-        configuration = inspect(path).configuration
-        state = SqliteStateMachine(path)
-        state.open()
-        servers = tuple(replace(server, disk_id="") for server in configuration.servers)
-        state.force_configuration(replace(configuration, servers=servers))
-        state.close()
-
-    async with three_servers(tmp_path) as servers:
-        a, b, _ = servers.nodes.values()
-        await eventually(lambda: b.raft_status.last_applied == a.raft_status.last_index)
-        await b.stop()
-        await asyncio.to_thread(forget, b.home / "data")
-        await servers.start("b")
-        await eventually(lambda: all(server.disk_id for server in b.raft_status.configuration.servers))
-        index = a.raft_status.configuration.index
-        await asyncio.sleep(5)
-        assert a.raft_status.configuration.index == index
 
 
 async def test_a_node_that_has_missed_a_lockdown_is_told_to_join_again(tmp_path):

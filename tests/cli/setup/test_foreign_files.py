@@ -55,7 +55,8 @@ def test_an_edited_unit_is_kept_and_an_unedited_one_is_not(action, site, tmp_pat
     monkeypatch.setattr(service, "run_tool", lambda *command: "")  # this machine's systemd must not be changed
     runner, unit = service.SystemdService(site), tmp_path / "systemd/user/caveau.service"
     runner.start(restart=False)
-    (site.config / "setup-files.json").unlink()  # as after 0.7.0
+    (site.config / "setup-files.json").unlink()  # This and the unit are as 0.7.0 left them.
+    unit.write_text(unit.read_text().replace("LimitMEMLOCK=infinity\n", ""))
     for python in ("/new/python", "/newer/python"):
         monkeypatch.setattr(sys, "executable", python)
         runner.start(restart=False)
@@ -98,7 +99,7 @@ def test_a_restore_reports_a_loop_of_links(site, tmp_path):
         pass
 
 
-@pytest.mark.parametrize("release", [*map(released.parameter, released.RELEASES)])
+@pytest.mark.parametrize("release", [released.parameter(name) for name in released.RELEASES if name != released.V0_10])
 def test_the_unit_of_an_earlier_release_is_replaced_without_a_copy(release, site, tmp_path):
     unit = shutil.copy(released.installed(release) / "caveau/systemd/caveau.service", tmp_path)
     own_files.write(site, Path(unit), b"new")

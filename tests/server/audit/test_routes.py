@@ -6,9 +6,7 @@ import asyncio
 import os
 
 import pytest
-from caveau.common.errors import (
-    InvalidRequest,
-)
+from caveau.common.errors import InvalidRequest, PreconditionFailed
 from caveau.tests.server.harness import Server
 
 
@@ -31,3 +29,10 @@ async def test_doubtful_options_cause_warnings_and_each_device_has_its_own_salt(
         assert text in warning
     a, again, b = [(await server.call("update", f"sys/audit-hash/{name}", {"input": "x"})).data for name in "aab"]
     assert a == again != b
+
+
+async def test_a_creation_reports_an_existing_device(server):
+    device, new = {"type": "file", "options": {"file_path": "discard"}}, {"If-None-Match": "*"}
+    await server.call("update", "sys/audit/a", device, headers=new)
+    with pytest.raises(PreconditionFailed):
+        await server.call("update", "sys/audit/a", device, headers=new)

@@ -120,7 +120,7 @@ async def test_a_deletion_resumes_after_a_seal_and_after_a_restore(kind: str, tm
 
 
 async def test_the_next_active_node_resumes_the_deletion(may_go_on):
-    async with cluster() as two:
+    async with cluster(keep_deleted_for=0) as two:
         first, second = two.nodes
         prefix = await fill(first)
         await first.call("delete", "sys/mounts/kv-v2")

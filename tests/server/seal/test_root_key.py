@@ -392,6 +392,9 @@ async def test_a_seal_may_take_the_name_of_a_removed_one(others):
     before, secret = await unsealed_node(SealGroup({"a": Kms("a"), "b": Kms("b")} | unchanged))
     with pytest.raises(WrongSealKey):
         await Node(before.store, SealGroup({"a": Kms("x")})).core.root_key.read()
+    group = SealGroup({"a": Kms("a"), "b": Kms("b")} | unchanged)
+    health = await SealGroup({"a": Kms("b")} | unchanged).check_health(await group.wrap(b"key"))
+    assert not health.failures
     node = Node(before.store, SealGroup({"a": Kms("b")} | unchanged))
     assert await node.core.auto_unseal()
     for _ in range(2):

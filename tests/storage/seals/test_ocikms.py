@@ -137,9 +137,10 @@ class TestOciKms(Conformance):
     @pytest.mark.parametrize(("content", "problem"), [
         ("[DEFAULT]\nuser=a", "DEFAULT of .* has no tenancy"),
         ("user=a", "no section headers"),
+        ("[DEFAULT]\nuser=\xe9a", "UTF-8"),
     ])  # fmt: skip
     def test_a_profile_that_cannot_be_used(self, kms, content, problem, tmp_path, monkeypatch):
-        (tmp_path / "config").write_text(content)
+        (tmp_path / "config").write_text(content, "latin-1")
         monkeypatch.setenv("OCI_CONFIG_FILE", str(tmp_path / "config"))
         with pytest.raises(StoreError, match=problem):
             OciKmsSeal.from_config(kms.config).encrypt(ROOT_KEY)

@@ -430,3 +430,12 @@ async def test_an_adopted_entity_can_have_two_users_on_one_mount(server, receive
     assert await received(server, receiver) == "ab"
     await server.call("delete", f"identity/entity-alias/id/{alias.id}")
     assert await received(server, receiver) == ""
+
+
+async def test_a_batch_token_of_a_moved_auth_method_creates_no_webhook(server, receiver, ann):
+    await server.call("update", USER, {"token_type": "batch"})
+    token = await log_in(server, "ann")
+    await server.call("update", "sys/remount", {"from": "auth/userpass", "to": "auth/moved"})
+    with pytest.raises(PermissionDenied) as denied:
+        await create(server, receiver, token)
+    assert "disabled or moved" in denied.value.hint

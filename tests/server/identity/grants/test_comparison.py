@@ -139,3 +139,11 @@ async def test_a_grant_is_moved_or_copied_if_that_just_reaches_the_limit(server,
     await server.grant("ann", {"v2/family/": "reader"} | others)
     await server.move("v2/family", "v2/home")
     assert (await server.grants("ann"))["v2/home/"] == "reader"
+
+
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+async def test_a_batch_token_may_still_have_a_policy_that_its_account_has_lost(server, token_type):
+    await server.policy("lost", deny("v2/data/family/wifi"))
+    await server.call("update", "auth/userpass/users/ann", {"token_type": token_type})
+    await server.grant("ann", {"v2/family/wifi": "reader"})
+    assert ("the policy lost restricts" in await move_family(server)) == (token_type == "batch")

@@ -20,9 +20,9 @@ SERVER = Path(caveau.__file__).parent / "server"
 WRITERS = {
     "identity/mfa/changes.py": {"change_factors", "remove_factors", "remove_passkeys_without_2fa", "close"},
     # These own the storage keys, or record that a factor was used.
-    "identity/mfa_records.py": {"__init__", "secrets", "key", "held_by"},
+    "identity/store/mfa_records.py": {"__init__", "secrets", "key", "held_by"},
     "identity/mfa/factors.py": {"mark_used"},
-    "identity/passkey_records.py": {"__init__", "of", "has_any", "replace_passkeys", "record_use"},
+    "identity/store/passkey_records.py": {"__init__", "of", "has_any", "replace_passkeys", "record_use"},
     # A method can be deleted only if no enforcement uses its keys, and a migration fills a new store.
     "identity/mfa/enforcer.py": {"delete_method", "delete_secrets"},
     "offline/adoption/identity.py": {"_migrate_totp_secrets"},

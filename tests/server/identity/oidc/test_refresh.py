@@ -514,3 +514,14 @@ async def test_a_plugin_overrides_login_account_as_in_release_0_3(ann, monkeypat
     inherited = method.login_account
     monkeypatch.setattr(method, "login_account", lambda self, internal: inherited(self, internal))
     assert "id_token" in await ann.refresh(await ann.tokens())
+
+
+async def test_an_access_token_stops_with_the_user_who_created_its_session(ann, monkeypatch):
+    await ann.server.policy("ann", allow("auth/token/create*"))
+    await ann.server.call("update", "auth/token/roles/job", {"allowed_entity_aliases": "job"})
+    child = await ann.server.call("update", "auth/token/create/job", {"entity_alias": "job"}, ann.ada)
+    access_token = (await ann.tokens(token=child.auth["client_token"]))["access_token"]
+    assert "sub" in (await ann.userinfo(access_token)).data
+    monkeypatch.setattr(credentials, "KINDS", ())  # as if the revocation had not reached the token yet
+    await ann.server.write(f"entity/id/{ann.id}", disabled=True)
+    assert (await ann.userinfo(access_token)).data["error"] == "invalid_token"

@@ -175,3 +175,10 @@ async def test_an_invitation_names_its_namespace(server):
         await invitation(server, "lookup", token)
     account = await invitation(server, "accept", token, "team/", password="chosen")
     assert (account["namespace"], account["mount"], account["username"]) == ("team/", "people/", "ann")
+
+
+async def test_an_invitation_obeys_the_addresses_of_its_account(server):
+    token = (await create(server, "mia"))["invitation"]["token"]
+    await server.call("update", "auth/userpass/users/mia", {"token_bound_cidrs": "192.0.2.0/24"})
+    with pytest.raises(InvalidRequest, match="not allow logins from your address"):
+        await invitation(server, "accept", token, password="only Mia knows")
