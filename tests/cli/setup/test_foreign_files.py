@@ -56,7 +56,7 @@ def test_an_edited_unit_is_kept_and_an_unedited_one_is_not(action, site, tmp_pat
     runner, unit = service.SystemdService(site), tmp_path / "systemd/user/caveau.service"
     runner.start(restart=False)
     (site.config / "setup-files.json").unlink()  # This and the unit are as 0.7.0 left them.
-    unit.write_text(unit.read_text().replace("LimitMEMLOCK=infinity\n", ""))
+    unit.write_text(unit.read_text().replace("MemorySwapMax=0\nLimitMEMLOCK=infinity\n", ""))
     for python in ("/new/python", "/newer/python"):
         monkeypatch.setattr(sys, "executable", python)
         runner.start(restart=False)

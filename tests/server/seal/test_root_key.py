@@ -392,9 +392,6 @@ async def test_a_seal_may_take_the_name_of_a_removed_one(others):
     before, secret = await unsealed_node(SealGroup({"a": Kms("a"), "b": Kms("b")} | unchanged))
     with pytest.raises(WrongSealKey):
         await Node(before.store, SealGroup({"a": Kms("x")})).core.root_key.read()
-    group = SealGroup({"a": Kms("a"), "b": Kms("b")} | unchanged)
-    health = await SealGroup({"a": Kms("b")} | unchanged).check_health(await group.wrap(b"key"))
-    assert not health.failures
     node = Node(before.store, SealGroup({"a": Kms("b")} | unchanged))
     assert await node.core.auto_unseal()
     for _ in range(2):
@@ -402,6 +399,16 @@ async def test_a_seal_may_take_the_name_of_a_removed_one(others):
         assert not node.core.problems.current()
     assert await node.core.root_key.is_fully_wrapped()
     await Node(node.store, SealGroup({"a": Kms("b")})).core.authorize(secret, "denied")
+
+
+async def test_a_seal_with_the_name_of_a_removed_one_is_healthy_before_the_rewrap():
+    class Unversioned(Kms):
+        async def is_current(self, wrapped):
+            return True
+
+    wrapped = await SealGroup({"a": Kms("a"), "b": Kms("b")}).wrap(b"key")
+    health = await SealGroup({"a": Unversioned("b")}).check_health(wrapped)
+    assert (health.failures, health.complete) == ({}, False)
 
 
 async def test_the_last_seal_may_lose_its_name():
