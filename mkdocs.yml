@@ -49,6 +49,7 @@ nav:
       - sync.md
       - server.md
       - login-proxy.md
+      - login-listener.md
       - web.md
       - cli.md
       - moving.md

@@ -179,6 +179,8 @@ class _Reader(BlockReader):
             self.add_problem(line, text)
         if listener.tls_acme_domains:
             self.add_problem(line, "tls_acme_domains: ACME is only supported on servers; set tls_cert_file")
+        if listener.role == "login":
+            self.add_problem(line, 'role: "login" is only supported on servers')
         api: dict[str, Any] = {}
         for name in api_block_names:
             if api_block := self.single_block(block, name):

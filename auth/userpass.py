@@ -168,7 +168,7 @@ class Userpass(Engine):
             await self.context.system.revoke_refresh_tokens(req, p.username)
         return replace(changed, passkey_binding="")
 
-    @update("users/{username}/change-password", login="username", not_in_vault=True)
+    @update("users/{username}/change-password", login="username", not_in_vault=True, login_listener=True)
     async def change_password(self, req: Request, p: OwnPassword) -> Response | None:
         """Change your own password. This requires the current password, and a wrong one counts as a failed login.
 
@@ -197,7 +197,7 @@ class Userpass(Engine):
             raise PermissionDenied(f"permission denied: changing {', '.join(others)} requires update on {path}")
         self._store_user(req, p, changed)
 
-    @update("login/{username}", auth=False, login="username")
+    @update("login/{username}", auth=False, login="username", login_listener=True)
     async def login(self, req: Request, p: Password) -> Response:
         """Log in with a username and password."""
         return await _login_response(req, p.username, await self._authenticate(req, p))

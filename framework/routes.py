@@ -101,6 +101,10 @@ class Declaration:
     """With ``any_token``: the route manages only the caller's own account, so a rule for a parent path blocks it only
     with ``deny``.
     """
+    login_listener: bool = False
+    """A login listener, which may face the internet, serves the route too. Only for logins of people, the caller's own
+    account, and the endpoints of OIDC: even with a root token, it must reveal and change nothing else.
+    """
     not_in_vault: bool = False  # Vault's community edition lacks the route, so a dev server logs its use
     checks_absence: bool = False
     """The handler finds its object itself, and calls ``CoreRequest.forbid_replacement`` if that exists."""

@@ -73,7 +73,7 @@ class OidcLogins(LoginBase):
     async def setup(self, storage: View) -> None:
         await states.ensure_key(storage)
 
-    @update("oidc/auth_url", auth=False, writes=False)
+    @update("oidc/auth_url", auth=False, writes=False, login_listener=True)
     async def begin(self, req: Request, p: BeginParams) -> dict[str, Any]:
         """Start an OIDC login. Returns the authorization URL that the user must open."""
         config, name, role = await self.resolve_role(req.storage, p.role)
@@ -120,7 +120,7 @@ class OidcLogins(LoginBase):
             "poll_interval": str(role.poll_interval or authorization.get("interval") or 5),
         }
 
-    @update("oidc/callback", auth=False, external=True)
+    @update("oidc/callback", auth=False, external=True, login_listener=True)
     async def post_callback(self, req: Request, p: CallbackParams) -> Response:
         """Receive the provider's form_post response from the browser. The client then completes the login.
 
@@ -140,7 +140,7 @@ class OidcLogins(LoginBase):
         query = {name: getattr(p, name) for name in _FORWARDED_PARAMS if getattr(p, name)}
         return pages.redirect(f"{state.page}?{urlencode(query)}")
 
-    @read("oidc/callback", auth=False, writes=True, external=True)
+    @read("oidc/callback", auth=False, writes=True, external=True, login_listener=True)
     async def callback(self, req: Request, p: CallbackParams) -> Response:
         """Complete an OIDC login with the parameters from the provider's redirect."""
         await self._check_configured(req)
@@ -160,7 +160,7 @@ class OidcLogins(LoginBase):
             await states.mark_used(req.storage, state, self.clock.earliest())
             return await self.complete_login(req, name, role, payload, tokens, await self.key_set(config))
 
-    @update("oidc/poll", auth=False, external=True, not_in_vault=True)
+    @update("oidc/poll", auth=False, external=True, not_in_vault=True, login_listener=True)
     async def poll(self, req: Request, p: PollParams) -> Response:
         """Poll a direct or device login. Returns the token once the user has logged in at the provider."""
         await self._check_configured(req)

@@ -37,7 +37,7 @@ class LoginRoutes(Members):
         super().__init__(context)
         self._threads = DirectoryThreads()
 
-    @update("login/{username:some}", auth=False, login="username")
+    @update("login/{username:some}", auth=False, login="username", login_listener=True)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in with an LDAP username and password."""
         if not p.password:

@@ -64,7 +64,7 @@ class OktaLogins(Members, ConfigRoutes):
     async def cleanup(self) -> None:
         await self._client.close()
 
-    @update("login/{username:some}", auth=False, login="username")
+    @update("login/{username:some}", auth=False, login="username", login_listener=True)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in. If Okta sends a push notification, the request waits until the user responds."""
         if p.provider and p.provider.upper() not in _PROVIDERS:
@@ -115,7 +115,7 @@ class OktaLogins(Members, ConfigRoutes):
     def adopted_login(self, internal: Mapping[str, Any], meta: Mapping[str, str]) -> Mapping[str, Any]:
         return {"username": meta.get("username", ""), "password": internal.get("password", "")}
 
-    @read("verify/{nonce:some}", auth=False, external=True, writes=False)
+    @read("verify/{nonce:some}", auth=False, external=True, writes=False, login_listener=True)
     async def number(self, req: Request, p: NonceParams) -> dict[str, Any]:
         """Read the number that the user must select on their phone to complete a number challenge."""
         if p.nonce not in self._challenge_numbers:

@@ -34,7 +34,7 @@ class RadiusLogins(Users, ConfigRoutes):
     async def user_exists(self, req: Request, p: PolicyParams) -> bool:
         return await self.get_member(req.storage, "user", p.name) is not None
 
-    @update("login[/{username:some}]", auth=False, login="username")
+    @update("login[/{username:some}]", auth=False, login="username", login_listener=True)
     async def login(self, req: Request, p: LoginParams) -> Response:
         """Log in with a RADIUS username and password."""
         for name, value in (("username", p.username), ("password", p.password)):

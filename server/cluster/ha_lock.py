@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from ...common.errors import Unavailable
 from ...framework import Response
 from ...framework.storage import ExclusiveStore
-from .role import LocalServer, Role
+from .role import LocalServer, Role, redirect_to_active
 
 if TYPE_CHECKING:
     from ...common.clock import Clock
@@ -60,7 +60,7 @@ class HaLock(Role):
             raise Unavailable(
                 "this server is waiting for the HA lock and does not know the address of the active server"
             )
-        return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
+        return redirect_to_active(address, request, logical_request)
 
     async def leader_address(self) -> str:
         """Return the active server's API address, or "" if it is unknown or is the stale address of this standby."""

@@ -40,7 +40,7 @@ from ...storage.raft.interface import Configuration, Server
 from ..http.replication_state import Index
 from .consistency import Consistency
 from .late_writes import LateWriteGuard
-from .role import LocalServer, Role
+from .role import LocalServer, Role, redirect_to_active
 from .role_switcher import RoleSwitcher
 from .standby_routing import READ_OPERATIONS, can_standby_handle
 
@@ -479,7 +479,7 @@ class Leadership(Role):
             address = await self.leader_address()
             if not address or (cluster is not None and cluster.must_redirect and address == cluster.config.api_addr):
                 raise Unavailable("this node is not active and does not know the API address of the active node")
-            return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})
+            return redirect_to_active(address, request, logical_request)
         term = self._term
         try:
             return await self._forwarder.send(request, logical_request, term)

@@ -279,11 +279,11 @@ class ClusterNode(Listener):
         """Bind the configured cluster addresses. Raises ConfigError."""
         ports: list[tuple[ListenerConfig, int]] = []
         for listener in self.config.listeners:
-            if listener.type != "tcp" or self.config.disable_clustering:
+            if not listener.has_cluster_port or self.config.disable_clustering:
                 continue
             address = cluster_address(listener)
             try:
-                ports.append((listener, self.port.bind(*split_address(address))))
+                ports.append((listener, self.port.bind(*split_address(address), free_bind=listener.free_bind)))
             except OSError as error:
                 prefix = f"{listener.origin}: " if listener.origin else ""
                 raise ConfigError(

@@ -75,9 +75,9 @@ class ClusterPort:
         self._serving = False
         self._handshakes = tasks.Group()
 
-    def bind(self, host: str, port: int) -> int:
+    def bind(self, host: str, port: int, *, free_bind: bool = False) -> int:
         """Bind a socket to an address ("": all addresses), and return its port number. Raises OSError."""
-        sock = listening_socket(host, port, listen=self.listens_on_bind)
+        sock = listening_socket(host, port, listen=self.listens_on_bind, free_bind=free_bind)
         sock.setblocking(False)
         self._sockets.append(sock)
         number: int = sock.getsockname()[1]

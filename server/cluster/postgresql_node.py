@@ -74,7 +74,7 @@ class PostgresqlNode(ClusterNode):
         Unless a cluster address is configured, the system chooses the port. Raft's default, the port after the API's,
         may belong to another server on this machine.
         """
-        listeners = [listener for listener in self.config.listeners if listener.type == "tcp"]
+        listeners = [listener for listener in self.config.listeners if listener.has_cluster_port]
         if self.config.disable_clustering or not listeners:
             return
         try:
@@ -82,7 +82,7 @@ class PostgresqlNode(ClusterNode):
                 super().bind()
                 return
             host, _ = split_address(listeners[0].address)
-            port = self.port.bind(host, 0)
+            port = self.port.bind(host, 0, free_bind=listeners[0].free_bind)
         except (ConfigError, OSError, ValueError) as error:
             _log.warning("standbys will redirect clients to this server instead of forwarding requests: %s", error)
             return

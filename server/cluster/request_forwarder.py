@@ -48,6 +48,10 @@ _LIMIT_HEADER = "X-Caveau-Limit-Ms"
 _FORWARDING_HEADERS: Final = frozenset(
     name.lower() for name in (_CLIENT_HEADER, _CERTIFICATES_HEADER, _REQUEST_ID_HEADER, _TERM_HEADER, _LIMIT_HEADER)
 )
+_LOGIN_LISTENER_PREFIX: Final = "/login-listener"
+"""Precedes the path of a request from a login listener. A node that does not know login listeners would ignore a header
+and serve the request, but it returns 404 for this path."""
+_LOGIN_LISTENER_HEADER: Final = "X-Caveau-Login-Listener"  # in a response: the active node has understood the prefix
 _MAX_NUMBER_DIGITS = 20
 _HOP_BY_HOP_HEADERS: Final = frozenset(
     {"connection", "content-length", "expect", "keep-alive", "te", "trailer", "transfer-encoding", "upgrade"}
@@ -157,7 +161,7 @@ class RequestForwarder:
             if response.status == 503 and response.headers.get(OUTCOME) == NOT_STARTED and stream is None:
                 self._close_idle()  # each of them would cost another attempt
                 raise NoActiveNode
-            return response
+            return _from_login_listener(response) if logical_request.login_listener else response
 
     async def _acquire_connection(self) -> _Connection:
         loop = asyncio.get_running_loop()
@@ -319,6 +323,14 @@ class RequestForwarder:
         self.reset(graceful=False)
 
 
+def _from_login_listener(response: Response) -> Response:
+    """Return the response to a request from a login listener. Raises Unavailable if the active node is too old."""
+    if response.status == 404 and _LOGIN_LISTENER_HEADER not in response.headers:
+        raise Unavailable("the active node runs a version without login listeners: finish the upgrade of the cluster")
+    response.headers = {name: value for name, value in response.headers.items() if name != _LOGIN_LISTENER_HEADER}
+    return response
+
+
 def _reserve(
     request: HttpRequest, logical_request: LogicalRequest, status: int, headers: CIMultiDict[str], size: int
 ) -> Awaitable[None] | None:
@@ -345,7 +357,8 @@ def _reset_connection(connection: _Connection) -> None:
 def _serialize_request(request: HttpRequest, logical_request: LogicalRequest, term: int | None) -> bytes:
     """Serialize a request for forwarding, without hop-by-hop headers and with the forwarding headers."""
     body = request.body
-    lines = [f"{request.method} {request.raw_path} HTTP/1.1"]
+    prefix = _LOGIN_LISTENER_PREFIX if logical_request.login_listener else ""
+    lines = [f"{request.method} {prefix}{request.raw_path} HTTP/1.1"]
     lines += [
         f"{name}: {value}"
         for name, value in request.headers.items()
@@ -420,4 +433,9 @@ async def handle_forwarded_request(request: HttpRequest, handle: Handle) -> Http
     request.headers = CIMultiDictProxy(
         CIMultiDict((name, value) for name, value in headers.items() if name.lower() not in _FORWARDING_HEADERS)
     )
-    return await handle(request, request_id)
+    if not request.raw_path.startswith(_LOGIN_LISTENER_PREFIX):
+        return await handle(request, request_id)
+    request.raw_path, request.from_login_listener = request.raw_path.removeprefix(_LOGIN_LISTENER_PREFIX), True
+    response = await handle(request, request_id)
+    response.headers[_LOGIN_LISTENER_HEADER] = "true"
+    return response

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Awaitable
 from typing import TYPE_CHECKING, Protocol
 
+from ...common.errors import Unavailable
 from ...framework import Response
 
 if TYPE_CHECKING:
@@ -100,3 +101,11 @@ class Role(RoleStatus):
     def handle(self, request: HttpRequest, logical_request: LogicalRequest) -> Awaitable[Response]:
         """Handle a request here, or pass it to the active server."""
         return self._server.handle(logical_request)
+
+
+def redirect_to_active(address: str, request: HttpRequest, logical_request: LogicalRequest) -> Response:
+    """Redirect the client to the API address of the active server. Raises Unavailable on a login listener, whose
+    clients must neither learn nor use the address of another listener."""
+    if logical_request.login_listener:
+        raise Unavailable("this server is not active, and a login listener does not redirect to the active one")
+    return Response(status=307, body=b"", headers={"Location": address.rstrip("/") + request.raw_path})

@@ -41,9 +41,15 @@ class ListenerConfig:
     cluster_address: str = directive(ADDRESS, "", example='"10.0.0.1:8201"')
     """Address to listen on for other [cluster](cluster.md) nodes, as HOST:PORT. Defaults to `address` with the port
     increased by one. A [PostgreSQL cluster](postgresql-cluster.md#request-forwarding) uses that default only if
-    `cluster_addr` is set."""
-    role: str = directive(choice("default", "metrics_only", **{"": "default"}), "default", example='"metrics_only"')
-    """Either `default`, or `metrics_only` to serve only `sys/health` and `sys/metrics`."""
+    `cluster_addr` is set, and a login listener never does."""
+    role: str = directive(
+        choice("default", "login", "metrics_only", **{"": "default"}), "default", example='"metrics_only"'
+    )
+    """What the listener serves: everything with `default`, only [logins and users' own
+    accounts](login-listener.md) with `login`, or only `sys/health` and `sys/metrics` with `metrics_only`."""
+    free_bind: bool = directive(FLAG, False)
+    """If true, the listener starts even if no interface has its IP address yet, such as the gateway of a Docker
+    network. It is reachable as soon as the address exists. Requires Linux."""
     max_connections: int = directive(NATURAL, 0, example="1000")
     """Maximum number of connections. 0 means two for each MiB of memory, and at most the process's open file limit
     minus 64."""
@@ -225,6 +231,10 @@ class ListenerConfig:
     @property
     def scheme(self) -> str:
         return "unix" if self.type == "unix" else "http" if self.tls_disable else "https"
+
+    @property
+    def has_cluster_port(self) -> bool:
+        return self.type == "tcp" and (self.role != "login" or bool(self.cluster_address))
 
     @property
     def idle_seconds(self) -> float:

@@ -112,6 +112,7 @@ class HttpRequest:
     body: bytes = b""
     reservation: BodyReservation | None = None
     term: int | None = None
+    from_login_listener: bool = False  # whether another node or process has forwarded it from a login listener
     budgets: BodyBudgets | None = None
     held: HeldResponse | None = None
 

@@ -7,16 +7,18 @@ import errno
 import os
 import socket
 import stat
+import sys
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from ..config import ConfigError, ListenerConfig, split_address
 
 BACKLOG = 1024
+_IP_FREEBIND = 15  # ip(7); the socket module lacks it
 
 _BIND_REASONS = {
     errno.EADDRINUSE: "address already in use; stop the other process or choose another address",
-    errno.EADDRNOTAVAIL: "the address is not assigned to this machine",
+    errno.EADDRNOTAVAIL: "the address is not assigned to this machine; if it appears later, set free_bind = true",
     errno.EACCES: "permission denied; ports below 1024 require the CAP_NET_BIND_SERVICE capability",
 }
 
@@ -49,17 +51,18 @@ def tcp_socket(config: ListenerConfig) -> socket.socket:
     """
     host, port = split_address(config.address)
     try:
-        return listening_socket(host, port)
+        return listening_socket(host, port, free_bind=config.free_bind)
     except OSError as error:
         reason = _BIND_REASONS.get(error.errno or 0) or error.strerror or str(error)
         raise _listen_error(config, error, f"{config.address}: {reason}") from None
 
 
-def listening_socket(host: str, port: int, *, listen: bool = True) -> socket.socket:
+def listening_socket(host: str, port: int, *, listen: bool = True, free_bind: bool = False) -> socket.socket:
     """Create a TCP socket that listens on ``host``, or on all addresses if it is empty. Raises OSError on failure.
 
     As in Go, IPv4 is preferred if a name has several addresses. Without ``listen``, the socket is only bound, and the
-    system rejects connections until the caller calls its ``listen`` method.
+    system rejects connections until the caller calls its ``listen`` method. With ``free_bind``, the address need not
+    exist yet.
     """
     if is_dual_stack := host in ("", "::") and socket.has_dualstack_ipv6():
         family, host = socket.AF_INET6, "::"
@@ -67,14 +70,18 @@ def listening_socket(host: str, port: int, *, listen: bool = True) -> socket.soc
         candidates = socket.getaddrinfo(host or "0.0.0.0", port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)  # noqa: S104
         family, _, _, _, address = min(candidates, key=lambda candidate: candidate[0] != socket.AF_INET)
         host = str(address[0])
-    if listen:
-        return socket.create_server((host, port), family=family, backlog=BACKLOG, dualstack_ipv6=is_dual_stack)
     sock = socket.socket(family, socket.SOCK_STREAM)
     try:
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         if family == socket.AF_INET6:
             sock.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, not is_dual_stack)
+        if free_bind:
+            if sys.platform != "linux":
+                raise OSError(errno.ENOPROTOOPT, "free_bind requires Linux")
+            sock.setsockopt(socket.IPPROTO_IP, _IP_FREEBIND, 1)  # It applies to IPv6 too.
         sock.bind((host, port))
+        if listen:
+            sock.listen(BACKLOG)
     except BaseException:
         sock.close()
         raise

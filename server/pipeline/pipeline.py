@@ -4,7 +4,7 @@
 
 - ``handle``: 1. audit
 - ``_enter_namespace``: 2. namespace
-- ``_route``: 3. route, canonical path and rate limits
+- ``_route``: 3. route, canonical path, rate limits and the restriction of a login listener
 - ``_run``: 4. transaction and 11. commit
 - ``_execute``: 5. token, 6. policy, 7. parameters, 8. audit of the request, 9. engine, 10. token, lease and wrapping
 """
@@ -43,6 +43,7 @@ from ...storage.transaction import begin_revocation
 from ..access.policy import Decision
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.envelope import is_empty
+from ..access.requests.login_listener import check_own_account, check_served
 from ..access.requests.privileged import root_view
 from ..access.requests.quota_enforcement import forbid_revocation_quota, revocation_quota_owner
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
@@ -180,6 +181,8 @@ class Pipeline:
             request.outcome.exempts_subrequests = removes_access or not is_limited
             if is_limited:
                 await self._enforce_rate_limit(tenant, request, resolved)
+        if request.login_listener:
+            check_served(request, resolved.route)
         if request.op == "help":
             return await serve_help(tenant, request, self._token_uses)
         if request.op in WRITES and request.path.endswith("/"):  # the path is a folder, or its name is missing
@@ -328,6 +331,8 @@ class Pipeline:
         handler = (parent and parent.handler) or route_method(mount.engine, route, route.handler)
         try:
             if route.login and call.verifies_credentials and (username := getattr(params, route.login)):
+                if request.login_listener and call.needs_token:
+                    check_own_account(req, username)
                 return await call.tenant.logins.attempt(req, username, handler, params)  # applies user lockout
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
@@ -388,6 +393,8 @@ class Pipeline:
         request, resolved = await resolve_request(tenant, request)
         if self._current.quotas.limits_rates:
             await self._enforce_rate_limit(tenant, request, resolved, has_body=False)
+        if request.login_listener:
+            check_served(request, resolved.route)
         if resolved.problem is not None:
             raise UnsupportedPath
         call = new_call(tenant, request, resolved)

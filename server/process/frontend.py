@@ -48,9 +48,7 @@ class Frontend:
     @property
     def url(self) -> str:
         """The URL of the server for clients on this machine."""
-        listener = next(
-            (candidate for candidate in self.listeners if candidate.config.type == "tcp"), self.listeners[0]
-        )
+        listener = min(self.listeners, key=lambda each: (each.config.role == "login", each.config.type != "tcp"))
         return listener.url.replace("://[::]:", "://127.0.0.1:").replace("://0.0.0.0:", "://127.0.0.1:")
 
     async def serve(self, core: Core) -> None:

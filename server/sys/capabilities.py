@@ -45,7 +45,7 @@ class CapabilityRoutes(RouteGroup):
             raise MultipleErrors("invalid token")
         return await self._capabilities_response(req, token, p)
 
-    @update("capabilities-self", writes=False, in_namespaces=True, node="any")
+    @update("capabilities-self", writes=False, in_namespaces=True, node="any", login_listener=True)
     async def capabilities_self(self, req: CoreRequest, p: TokenPathsParams) -> Response:
         """Show the capabilities of the caller's token on paths."""
         return await self._capabilities_response(req, req.caller, p)

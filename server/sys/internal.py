@@ -35,19 +35,24 @@ class InternalRoutes(RouteGroup):
     inspector: Inspector
     keep_deleted_for: Callable[[], float]
 
-    @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any")
+    @read("internal/ui/mounts", auth=False, in_namespaces=True, node="any", login_listener=True)
     async def ui_mounts(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
-        """List the mounts that the caller may see. Without a token, these are the public ones."""
+        """List the mounts that the caller may see. Without a token, these are the public ones.
+
+        A login listener lists only the public auth methods, and the one with which the caller has logged in.
+        """
         token = optional_token(req)
         data: dict[str, dict[str, Any]] = {"secret": {}, "auth": {}}
+        if req.logical_request.login_listener:
+            return data | {"auth": _login_mounts(self.inspector.routing, token)}
         for mount in self.inspector.routing.mounts():
             entry = mount.entry
             visible = entry.config.listing_visibility == "unauth"
             if not visible and (token is None or not await self.inspector.has_mount_access(token, mount)):
                 continue
             kind = "auth" if entry.table == "auth" else "secret"
-            summary = {"description": entry.description, "options": entry.options, "type": entry.display_type}
-            data[kind][entry.path] = summary if token is None else _describe_with_ttls(self.inspector.routing, mount)
+            routing = self.inspector.routing
+            data[kind][entry.path] = _summary(mount) if token is None else _describe_with_ttls(routing, mount)
         return data
 
     @read("internal/ui/mounts/{path:some}", auth=False, in_namespaces=True, node="any")
@@ -103,6 +108,20 @@ class InternalRoutes(RouteGroup):
     async def ui_messages(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the custom messages that the UI displays to users. Only Vault Enterprise has any."""
         return {}
+
+
+def _summary(mount: MountInfo) -> dict[str, Any]:
+    return {"description": mount.entry.description, "options": mount.entry.options, "type": mount.entry.display_type}
+
+
+def _login_mounts(routing: RoutingTable, token: TokenEntry | None) -> dict[str, Any]:
+    login_path = token.path if token is not None and token.entity_id else ""
+    return {
+        mount.entry.path: _summary(mount)
+        for mount in routing.mounts()
+        if mount.entry.table == "auth"
+        and (mount.entry.config.listing_visibility == "unauth" or login_path.startswith(f"{mount.point}login/"))
+    }
 
 
 def _describe_with_ttls(routing: RoutingTable, mount: MountInfo) -> dict[str, Any]:

@@ -101,7 +101,7 @@ class SealRoutes(RouteGroup):
         await self.seal_core.check_clients_may_initialize()
         return Response(data=await initialize(self.seal_core, **supplied_params(p)), bare=True)
 
-    @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this")
+    @read("seal-status", auth=False, sealed=True, in_namespaces=True, node="this", login_listener=True)
     async def seal_status(self, req: CoreRequest, p: NoParams) -> Response:
         """Show the status of the seal."""
         status = await self.seal_core.status()
@@ -109,7 +109,10 @@ class SealRoutes(RouteGroup):
             status["sealed"] = True  # The server may already have its keys, but still be loading its data.
         if self.role.removed:
             status["removed_from_cluster"] = True
-        status |= status_fields(self.seal_core.problems)
+        if req.logical_request.login_listener:
+            status["login_listener"] = True  # for the UI
+        else:
+            status |= status_fields(self.seal_core.problems)
         return Response(data=status, bare=True)
 
     @read("seal-backend-status", auth=False, sealed=True, in_namespaces=True, node="this")

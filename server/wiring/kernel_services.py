@@ -125,7 +125,7 @@ async def _server_ca(s: Scope) -> ServerCa:
     from ..identity.machines.join_codes import ServerCa
 
     root = await s.namespaces.tenant(ROOT)
-    for listener in s.core.config.listeners:
+    for listener in sorted(s.core.config.listeners, key=lambda each: each.role == "login"):  # machines need the API
         mount = root.router.get(f"{listener.tls_acme_ca_directory.strip('/')}/")
         if mount is not None and mount.entry.type == "pki":
             with suppress(InvalidRequest, NotFound):  # it has no issuer yet

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from ...common.errors import Sealed
 from ...framework import Context, Response
 from ...framework.vault_types import compare_request
+from ..access.requests.login_listener import check_served
 from ..access.requests.request import CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..mounts.route_groups import route_method
@@ -70,6 +71,8 @@ class SealedApi:
             "accept": logical_request.headers.get("accept", "")
         }  # as for the mount of an unsealed server
         route, captures = self._engine.match(op, path)
+        if logical_request.login_listener:
+            check_served(logical_request, route)
         params, _ = self._engine.load(route, captures, request.data)
         compare_request(route, captures, request.data)
         if op != "read":

@@ -89,8 +89,8 @@ class TokenAuth(TokenCreation):
             raise PermissionDenied("bad token")
         return await self._describe(req, entry, text)
 
-    @read("lookup-self")
-    @update("lookup-self", writes=False)
+    @read("lookup-self", login_listener=True)
+    @update("lookup-self", writes=False, login_listener=True)
     async def lookup_self(self, req: CoreRequest, p: TokenParams) -> dict[str, Any]:
         """Look up the calling token."""
         return await self._describe(req, req.caller, req.logical_request.token)
@@ -142,7 +142,7 @@ class TokenAuth(TokenCreation):
             raise InvalidRequest("missing token ID")
         return await self._renew(req, await self.others.by_value(req, p.token), p.token, p.increment)
 
-    @update("renew-self")
+    @update("renew-self", login_listener=True)
     async def renew_self(self, req: CoreRequest, p: RenewParams) -> Response:
         """Renew the calling token."""
         # A token with limited uses was read before this transaction. Read it again to keep changes made since then.
@@ -197,7 +197,7 @@ class TokenAuth(TokenCreation):
         if (entry := await self.others.by_value(req, p.token, live=False)) is not None:
             await self._revoke(req, entry)
 
-    @update("revoke-self")
+    @update("revoke-self", login_listener=True)
     async def revoke_self(self, req: CoreRequest, p: NoParams) -> None:
         """Revoke the calling token and all its children."""
         _reject_batch_token(req.logical_request.token)

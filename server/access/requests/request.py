@@ -126,6 +126,7 @@ class LogicalRequest:
     original_path: str = ""  # as the client spelled it, if that is not canonical
     connection: ClientConnection | None = None  # if the request arrived over HTTP
     from_config: bool = False  # whether it is a request of an ``initialize`` block
+    login_listener: bool = False  # whether it, or its parent, arrived at a login listener of any node
 
     @property
     def is_authorized(self) -> bool:

@@ -66,6 +66,7 @@ class Subrequests(Caller):
             peer=parent.peer,
             namespace=parent.namespace,
             large=large,
+            login_listener=parent.login_listener,
             parent=ParentRequest(
                 root_view(req), req.after_commit, handler, self._stored_names, parent.outcome.exempts_subrequests
             ),

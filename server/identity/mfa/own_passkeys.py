@@ -51,7 +51,7 @@ class OwnPasskeyRoutes(RouteGroup):
     proofs: Proofs
     self_service: SelfService
 
-    @read("mfa/self/passkeys", any_token=True, own_account=True, node="active", not_in_vault=True)
+    @read("mfa/self/passkeys", any_token=True, own_account=True, node="active", not_in_vault=True, login_listener=True)
     async def read_own_passkeys(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the caller's passkeys, and report whether the caller can change them."""
         profile = await self.proofs.caller_profile(req)
@@ -67,7 +67,13 @@ class OwnPasskeyRoutes(RouteGroup):
         }
 
     @update(
-        "mfa/self/passkeys/challenge", any_token=True, own_account=True, writes=False, node="active", not_in_vault=True
+        "mfa/self/passkeys/challenge",
+        any_token=True,
+        own_account=True,
+        writes=False,
+        node="active",
+        not_in_vault=True,
+        login_listener=True,
     )
     async def challenge_own_passkeys(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Return the options for navigator.credentials.get, whose result is the current_passkey of one request."""
@@ -76,7 +82,7 @@ class OwnPasskeyRoutes(RouteGroup):
             raise InvalidRequest("you have no passkey")
         return await self.ceremonies.request_options(req, proof_purpose(req), passkeys)
 
-    @update("mfa/self/passkeys/options", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/passkeys/options", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def prepare_own_passkey(self, req: CoreRequest, p: ProofParams) -> dict[str, Any]:
         """Check the caller's identity, and return the options for navigator.credentials.create.
 
@@ -99,7 +105,7 @@ class OwnPasskeyRoutes(RouteGroup):
         purpose = await caller.registration_purpose(req)
         return await self.ceremonies.creation_options(req, purpose, profile.id, name, excluded, strict=False)
 
-    @update("mfa/self/passkeys/add", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/passkeys/add", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def add_own_passkey(self, req: CoreRequest, p: AddParams) -> dict[str, Any]:
         """Add the passkey that was created with the options from identity/mfa/self/passkeys/options."""
         caller = await self._require_caller(req)
@@ -118,7 +124,7 @@ class OwnPasskeyRoutes(RouteGroup):
         await self.enrollments.close(req, profile, caller.status.enforcements)
         return await self._format_passkey(req, profile, passkey)
 
-    @update("mfa/self/passkeys/remove", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/passkeys/remove", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def remove_own_passkey(self, req: CoreRequest, p: RemoveParams) -> None:
         """Check the caller's identity, and remove one of the caller's passkeys."""
         caller = await self._require_caller(req)
@@ -135,7 +141,7 @@ class OwnPasskeyRoutes(RouteGroup):
         owner = self.proofs.owner(p, p.password)
         await change_factors(self.identity, req, caller.profile.id, owner, remove_passkeys=removed)
 
-    @update("mfa/self/passkeys/require", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/passkeys/require", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def require_own_passkey(self, req: CoreRequest, p: RequireParams) -> dict[str, Any]:
         """Turn on two-factor authentication with the caller's passkeys instead of an app. Returns recovery codes."""
         caller = await self._require_caller(req)

@@ -187,7 +187,7 @@ class SelfServiceRoutes(RouteGroup):
 
     # Only the active node has up-to-date enforcements in memory, so it also serves the read-only routes.
 
-    @read("mfa/self/status", any_token=True, own_account=True, node="active", not_in_vault=True)
+    @read("mfa/self/status", any_token=True, own_account=True, node="active", not_in_vault=True, login_listener=True)
     async def read_own_two_factor(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Read whether two-factor authentication is on for the caller, and whether the caller can change that."""
         profile = await self.proofs.caller_profile(req)
@@ -196,7 +196,15 @@ class SelfServiceRoutes(RouteGroup):
         reason = await self.self_service.unavailable_reason(req, profile, status, authenticator)
         return await self._format_status(req, profile, status) | {"available": not reason, "unavailable_reason": reason}
 
-    @update("mfa/self/generate", any_token=True, own_account=True, writes=False, node="active", not_in_vault=True)
+    @update(
+        "mfa/self/generate",
+        any_token=True,
+        own_account=True,
+        writes=False,
+        node="active",
+        not_in_vault=True,
+        login_listener=True,
+    )
     async def generate_own_two_factor(self, req: CoreRequest, p: NoParams) -> Response:
         """Generate a TOTP key for the caller. It has no effect until it is sent to identity/mfa/self/enable.
 
@@ -207,7 +215,7 @@ class SelfServiceRoutes(RouteGroup):
         response.data.update(await self.identity.passkeys.wire(self.identity.view(req), user.profile.id))
         return response
 
-    @update("mfa/self/enable", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/enable", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def enable_own_two_factor(self, req: CoreRequest, p: EnableParams) -> dict[str, Any]:
         """Turn on two-factor authentication for the caller, or replace the authenticator. Returns new recovery codes.
 
@@ -223,7 +231,7 @@ class SelfServiceRoutes(RouteGroup):
         owner = self.proofs.owner(p, p.password)
         return await self.self_service.save_with_recovery_codes(req, user, owner, method_id, secret, passkeys)
 
-    @update("mfa/self/recovery-codes", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/recovery-codes", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def renew_own_recovery_codes(self, req: CoreRequest, p: FactorProof) -> dict[str, Any]:
         """Replace the caller's recovery codes with new ones, which are returned only once."""
         user, authenticator = await self.self_service.require_manageable(req)
@@ -231,7 +239,7 @@ class SelfServiceRoutes(RouteGroup):
             req, user, self.proofs.owner(p), authenticator.method_id, _current_key(authenticator)
         )
 
-    @update("mfa/self/disable", any_token=True, own_account=True, not_in_vault=True)
+    @update("mfa/self/disable", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def disable_own_two_factor(self, req: CoreRequest, p: FactorProof) -> None:
         """Turn off two-factor authentication for the caller, unless an enforcement requires it."""
         user, authenticator = await self.self_service.require_manageable(req)
@@ -241,7 +249,7 @@ class SelfServiceRoutes(RouteGroup):
         keys = {authenticator.method_id: None}
         await change_factors(self.identity, req, user.profile.id, self.proofs.owner(p), keys=keys)
 
-    @update("mfa/login-enrollment", auth=False, writes=False, node="active", not_in_vault=True)
+    @update("mfa/login-enrollment", auth=False, writes=False, node="active", not_in_vault=True, login_listener=True)
     async def enroll_during_login(self, req: CoreRequest, p: LoginEnrollmentParams) -> Response:
         """Generate a TOTP key and recovery codes for a pending login that requires MFA from a user who has not
         enrolled.

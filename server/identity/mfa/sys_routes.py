@@ -28,7 +28,7 @@ class ValidateParams(Params):
 class MfaRoutes(RouteGroup):
     validate_login: Callable[[CoreRequest, str, Mapping[str, Any]], Awaitable[Response]]
 
-    @update("mfa/validate", auth=False, in_namespaces=True)
+    @update("mfa/validate", auth=False, in_namespaces=True, login_listener=True)
     async def validate_mfa(self, req: CoreRequest, p: ValidateParams) -> Response:
         """Validate the MFA credentials of a pending login, and return its token.
 

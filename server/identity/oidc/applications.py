@@ -19,7 +19,7 @@ _LOOPBACK_HOSTS: Final = ("localhost", "127.0.0.1", "[::1]")
 
 class ApplicationRoutes(AssignmentRoutes):
     # An upgrade does not change the stored default policy, so this route must work without a rule of its own.
-    @read("self/applications", any_token=True, own_account=True, not_in_vault=True)
+    @read("self/applications", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def list_own_applications(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """List the name and URL of each web application that the caller may log in to with OIDC.
 

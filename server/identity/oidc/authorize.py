@@ -40,8 +40,8 @@ _CHALLENGE_PATTERN = re.compile(r"[A-Za-z0-9\-._~]{43,128}")  # RFC 7636 section
 
 
 class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
-    @read("oidc/provider/{name}/authorize", writes=True)
-    @update("oidc/provider/{name}/authorize")
+    @read("oidc/provider/{name}/authorize", writes=True, login_listener=True)
+    @update("oidc/provider/{name}/authorize", login_listener=True)
     async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
         """Issue an authorization code, which the application can exchange for the caller's ID token."""
         issuer = await self._issuer_parameter(req, p)
@@ -55,7 +55,14 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True)
 
     # The active node creates the login's token, so its clock must also date the challenge.
-    @update("oidc/provider/{name}/authorize/check", auth=False, writes=False, node="active", not_in_vault=True)
+    @update(
+        "oidc/provider/{name}/authorize/check",
+        auth=False,
+        writes=False,
+        node="active",
+        not_in_vault=True,
+        login_listener=True,
+    )
     async def check_oidc_authorization(self, req: CoreRequest, p: AuthorizeParams) -> Response:
         """Validate an authorization request before the login, and return a login challenge and the client's name."""
         issuer = await self._issuer_parameter(req, p)

@@ -45,8 +45,8 @@ class LogoutCheckParams(RedirectParams):
 
 
 class LogoutRoutes(ProviderRoutes):
-    @read("oidc/provider/{name}/logout", auth=False, writes=True, not_in_vault=True)
-    @update("oidc/provider/{name}/logout", auth=False, not_in_vault=True)
+    @read("oidc/provider/{name}/logout", auth=False, writes=True, not_in_vault=True, login_listener=True)
+    @update("oidc/provider/{name}/logout", auth=False, not_in_vault=True, login_listener=True)
     async def start_oidc_logout(self, req: CoreRequest, p: LogoutParams) -> Response:
         """Revoke the client's refresh tokens from the session in id_token_hint, and redirect to the web UI."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
@@ -69,7 +69,7 @@ class LogoutRoutes(ProviderRoutes):
         page = self.oidc_url(req, provider.issuer, f"/provider/{p.name}/logout", "ui/vault")
         return Response(body=b"", content_type="text/html", headers={"Location": f"{page}?{encoded}"}, status=303)
 
-    @update("oidc/provider/{name}/logout/check", auth=False, writes=False, not_in_vault=True)
+    @update("oidc/provider/{name}/logout/check", auth=False, writes=False, not_in_vault=True, login_listener=True)
     async def check_oidc_logout(self, req: CoreRequest, p: LogoutCheckParams) -> dict[str, bool]:
         """Check whether a logout request refers to the caller's session, and whether its redirect URI is allowed."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))

@@ -72,7 +72,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
         }
         return {"keys": list(info), "key_info": info}
 
-    @read("oidc/provider/{name}/.well-known/keys", auth=False)
+    @read("oidc/provider/{name}/.well-known/keys", auth=False, login_listener=True)
     async def read_oidc_provider_keys(self, req: CoreRequest, p: Name) -> Response:
         """Read the public keys that verify a provider's ID tokens, as a JWK set."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
@@ -85,7 +85,7 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
 
     # The document describes the node that issues codes. During a rolling upgrade, a standby would announce what an
     # older active node does not do, and clients reject a response that lacks the announced iss parameter.
-    @read("oidc/provider/{name}/.well-known/openid-configuration", auth=False, node="active")
+    @read("oidc/provider/{name}/.well-known/openid-configuration", auth=False, node="active", login_listener=True)
     async def read_oidc_provider_discovery(self, req: CoreRequest, p: Name) -> Response:
         """Read the discovery document of a provider (OpenID Connect Discovery 1.0, RFC 8414)."""
         provider = existing(await self.oidc.providers.get(req.storage, p.name))

@@ -72,7 +72,7 @@ class _Login(NamedTuple):
 
 
 class TokenRoutes(AuthorizeRoutes, RefreshTokens):
-    @update("oidc/provider/{name}/token", auth=False)
+    @update("oidc/provider/{name}/token", auth=False, login_listener=True)
     async def exchange_oidc_code(self, req: CoreRequest, p: TokenParams) -> Response:
         """Exchange an authorization code, a refresh token or the client's own credentials for tokens."""
         try:
@@ -232,8 +232,8 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
             "token_type": "Bearer",
         }
 
-    @read("oidc/provider/{name}/userinfo", auth=False)
-    @update("oidc/provider/{name}/userinfo", auth=False, writes=False)
+    @read("oidc/provider/{name}/userinfo", auth=False, login_listener=True)
+    @update("oidc/provider/{name}/userinfo", auth=False, writes=False, login_listener=True)
     async def read_oidc_userinfo(self, req: CoreRequest, p: Name) -> Response:
         """Read the claims about the user to whom an access token belongs."""
         try:

@@ -38,13 +38,13 @@ class WellKnownRoutes(OidcEngine):
         self.oidc.settings.put(req.storage, "issuer", config)
         return Response(warnings=[ISSUER_WARNING]) if config.issuer else None
 
-    @read("oidc/.well-known/keys[/]", auth=False)
+    @read("oidc/.well-known/keys[/]", auth=False, login_listener=True)
     async def read_oidc_public_keys(self, req: CoreRequest, p: NoParams) -> Response:
         """Read the public keys for identity tokens, as a JWK set."""
         used = await self.used_keys(req.storage, "roles")
         return Response(data={"keys": await self.jwks(req.storage, used)}, bare=True)
 
-    @read("oidc/.well-known/openid-configuration[/]", auth=False)
+    @read("oidc/.well-known/openid-configuration[/]", auth=False, login_listener=True)
     async def read_oidc_discovery(self, req: CoreRequest, p: NoParams) -> Response:
         """Read the discovery document for identity tokens."""
         issuer = await self.issuer(req)

@@ -100,13 +100,13 @@ class PasskeyLoginRoutes(RouteGroup):
         """
         self.identity.passkeys.config.delete(self.identity.view(req), CONFIG_NAME)
 
-    @read("passkey/status", auth=False, not_in_vault=True)
+    @read("passkey/status", auth=False, not_in_vault=True, login_listener=True)
     async def read_passkey_status(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Read whether passkeys are turned on, and at which origins they work."""
         party = await self.ceremonies.find_relying_party(req)
         return {"enabled": party is not None, "origins": party.origins if party else ()}
 
-    @update("passkey/challenge", auth=False, writes=False, node="active", not_in_vault=True)
+    @update("passkey/challenge", auth=False, writes=False, node="active", not_in_vault=True, login_listener=True)
     async def create_passkey_challenge(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
         """Start a passwordless login. Returns the options for navigator.credentials.get, and stores nothing.
 
@@ -114,7 +114,7 @@ class PasskeyLoginRoutes(RouteGroup):
         """
         return await self.ceremonies.request_options(req, _LOGIN_PURPOSE)
 
-    @update("passkey/login", auth=False, not_in_vault=True)
+    @update("passkey/login", auth=False, not_in_vault=True, login_listener=True)
     async def login_with_passkey(self, req: CoreRequest, p: LoginParams) -> Response:
         """Log in to a userpass account with a passkey instead of the password.
 
@@ -167,6 +167,7 @@ class PasskeyLoginRoutes(RouteGroup):
             remote_address=parent.remote_address,
             peer=parent.peer,
             namespace=parent.namespace,
+            login_listener=parent.login_listener,
             parent=ParentRequest(root_view(req), req.after_commit, handler, passkey_verified=True),
         )
         return await self.handle_subrequest(login)

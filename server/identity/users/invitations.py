@@ -121,13 +121,15 @@ class InvitationRoutes(RouteGroup):
     two_factor: TwoFactor
     enrollments: Enrollments
 
-    @update("invitation/lookup", auth=False, writes=False, not_in_vault=True)
+    @update("invitation/lookup", auth=False, writes=False, not_in_vault=True, login_listener=True)
     async def lookup_invitation(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
         """Read the account to which an invitation belongs, without consuming the invitation."""
         _, invitation, mount = await self.invitations.validate(req, p.token)
         return _format_account(req, invitation, mount)
 
-    @update("invitation/passkey-options", auth=False, writes=False, node="active", not_in_vault=True)
+    @update(
+        "invitation/passkey-options", auth=False, writes=False, node="active", not_in_vault=True, login_listener=True
+    )
     async def prepare_invited_passkey(self, req: CoreRequest, p: InvitationParams) -> dict[str, Any]:
         """Return the options for navigator.credentials.create, with which an invited user creates a passkey."""
         entity_id, invitation, mount = await self.invitations.validate(req, p.token)
@@ -140,7 +142,7 @@ class InvitationRoutes(RouteGroup):
         purpose = _passkey_purpose(invitation)
         return await self.ceremonies.creation_options(req, purpose, entity_id, name, (), strict=True)
 
-    @update("invitation/accept", auth=False, not_in_vault=True)
+    @update("invitation/accept", auth=False, not_in_vault=True, login_listener=True)
     async def accept_invitation(self, req: CoreRequest, p: AcceptParams) -> dict[str, Any]:
         """Set the password or passkey of an invited user. This issues no token: the user logs in afterwards."""
         entity_id, invitation, mount = await self.invitations.validate(req, p.token)

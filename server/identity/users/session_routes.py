@@ -37,7 +37,7 @@ class SessionRoutes(RouteGroup):
     sessions: Sessions
     revoker: CredentialRevoker
 
-    @read("self/sessions", any_token=True, own_account=True, node="active", not_in_vault=True)
+    @read("self/sessions", any_token=True, own_account=True, node="active", not_in_vault=True, login_listener=True)
     async def list_own_sessions(self, req: CoreRequest, p: NoParams) -> Response:
         """List the sessions of the caller's entity, newest first.
 
@@ -49,7 +49,7 @@ class SessionRoutes(RouteGroup):
         scopes = await self.sessions.scopes(req, entity, mounts, damaged := set[str]())
         return await self._sessions_response(req, scopes, await self.sessions.of(scopes), damaged)
 
-    @update("self/sessions/revoke", any_token=True, own_account=True, not_in_vault=True)
+    @update("self/sessions/revoke", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> Response:
         """Revoke one session of the caller's entity, or all others, with their child tokens and leases."""
         entity, mounts = await self._authorize_own_sessions(req, "update", "sys/leases/revoke/{login}/session")

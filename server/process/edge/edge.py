@@ -320,6 +320,7 @@ class Edge:
             request.protocol.peername,
             options.namespace,
             connection=request.protocol,
+            login_listener=request.from_login_listener or self._listener.role == "login",
         )
 
     async def _build_request_with_body(

@@ -100,14 +100,14 @@ async def test_an_address_in_use_is_reported():
     ("number", "reason"),
     [
         (errno.EACCES, "CAP_NET_BIND_SERVICE capability"),
-        (errno.EADDRNOTAVAIL, "the address is not assigned to this machine"),
+        (errno.EADDRNOTAVAIL, "if it appears later, set free_bind = true"),
     ],
 )
 def test_an_unusable_address_is_reported_with_the_reason(monkeypatch, number, reason):
     def fail(*_, **__):
         raise OSError(number, "as the system says it (while attempting to bind)")
 
-    monkeypatch.setattr(socket, "create_server", fail)
+    monkeypatch.setattr(socket.socket, "bind", fail)
     assert bind_error(plain()).endswith(reason)
 
 

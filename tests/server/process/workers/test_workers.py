@@ -391,3 +391,11 @@ def test_workers_follow_a_rekey(team):
         for _ in range(3):
             assert {body["data"]["data"]["number"] for _, body in team.all("GET", "secret/data/a")} == {number}
     assert "out of sync" not in team.run.log
+
+
+def test_every_process_applies_the_restriction_of_a_login_listener(start):
+    team = start(listener='tls_disable = true\n role = "login"')
+    assert team.statuses("GET", "auth/token/lookup-self") == {200}
+    for request in (("GET", "secret/data/a"), ("PUT", "secret/data/a", {"data": {"a": "b"}}), ("GET", "sys/mounts")):
+        assert all(status == 403 and "login listener" in body["errors"][0] for status, body in team.all(*request))
+    assert all(body["login_listener"] for _, body in team.all("GET", "sys/seal-status"))

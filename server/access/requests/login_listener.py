@@ -1,0 +1,36 @@
+"""What a login listener serves: only the routes that declare ``login_listener``, whichever token a request has."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from ....common.errors import PermissionDenied
+from ..tokens.entry import LOGIN, login_key
+
+if TYPE_CHECKING:
+    from ....framework.routes import Route
+    from .request import CoreRequest, LogicalRequest
+
+NOT_SERVED: Final = (
+    "this address serves only logins and your own account, because it is a login listener: "
+    "for anything else, connect from the server's own network or through its VPN"
+)
+
+
+def check_served(request: LogicalRequest, route: Route | None) -> None:
+    """Raise PermissionDenied unless a login listener serves the request. The error is the same whether or not a mount
+    or route exists.
+
+    The handler of a declared route is responsible for its subrequests.
+    """
+    if request.parent is not None:
+        return
+    # A wrapped response cannot be unwrapped here, and would let anonymous clients fill the storage.
+    if route is None or not route.login_listener or request.op == "help" or request.wrap_ttl:
+        raise PermissionDenied(NOT_SERVED)
+
+
+def check_own_account(req: CoreRequest, username: str) -> None:
+    """Raise PermissionDenied unless the caller has logged in as ``username`` at the request's mount."""
+    if req.caller.extensions.get(LOGIN) != login_key(req.mount.entry.accessor, username):
+        raise PermissionDenied(NOT_SERVED)
