@@ -44,6 +44,7 @@ PATTERNS = (
     r"sys/problems",
     r"sys/problems/abandoned\-credentials",
     r"sys/problems/active\-node",
+    r"sys/problems/expiry/(?:.*)",
     r"sys/raw(?:/)?",
     r"sys/raw/(?:.+)",
     r"sys/raw/(?:.+)/?",

@@ -202,6 +202,20 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
         dismiss_path="{subject}",
     ),
+    "issued_certificate_expiry": ProblemKind(
+        "An issued certificate expires, and has not been renewed",
+        "Renew it, or repair the client that should have renewed it. If it is no longer in use, dismiss this problem "
+        "with `caveau delete sys/problems/expiry/MOUNT/cert/SERIAL`, using the path that this problem shows.",
+        ends_with_role=True,
+        dismiss_path="sys/problems/expiry/{subject}",
+    ),
+    "secret_expiry": ProblemKind(
+        "A secret expires",
+        "Replace the secret, and set its new date in the custom metadata `expires`. If it needs no replacement, "
+        "dismiss this problem with `caveau delete sys/problems/expiry/PATH`, using the path that this problem shows.",
+        ends_with_role=True,
+        dismiss_path="sys/problems/expiry/{subject}",
+    ),
     "mount": ProblemKind(
         "A mount is out of service",
         "Fix the cause, and then run `caveau plugin reload -mounts=MOUNT`, or restart the server.",

@@ -300,6 +300,7 @@ _CUSTOM_COPIERS: Final[dict[str, Copy]] = {
     "database/config/{}": _copy_database,
     "pki/config/acme": _copy_pki_feature,
     "pki/config/auto-tidy": _copy_pki_feature,
+    "pki/config/expiry": _copy_pki_feature,
     "pki/config/issuers": copy_pki_default_issuer,
     "ssh/config/ca": check_ssh_ca,
     "ssh/config/issuers": copy_ssh_default_issuer,

@@ -129,6 +129,7 @@ class Secret:
     created_by: Mapping[str, Author] = _later_field(dict)  # Keyed by version number, like ``deleted_by``.
     deleted_by: Mapping[str, Author] = _later_field(dict)
     last_updated_by: Author = _later_field(str)  # The last change to the data, not to the settings.
+    dismissed_expiry: str = _later_field(str)  # The value of "expires" whose problem was dismissed.
 
     def encode(self) -> bytes:
         """Encode the secret for storage as a JSON array of its original fields, in declaration order.
@@ -164,6 +165,7 @@ class Secret:
             newer_fields.get("created_by?", {}),
             newer_fields.get("deleted_by?", {}),
             newer_fields.get("last_updated_by?", ""),
+            newer_fields.get("dismissed_expiry?", ""),
         )
         return cls(*values)
 
@@ -211,7 +213,7 @@ class Secret:
             "last_updated_by": authors.describe_author(self.last_updated_by),
             "versions": {number: self._version_entry(number, version) for number, version in self.versions.items()},
         }
-        del metadata["created_by"], metadata["deleted_by"]
+        del metadata["created_by"], metadata["deleted_by"], metadata["dismissed_expiry"]
         return metadata
 
     def _version_entry(self, number: str, version: Version) -> dict[str, Any]:
@@ -238,7 +240,7 @@ def decode_custom_metadata(raw: bytes) -> Mapping[str, str]:
 
 _CUSTOM_METADATA_INDEX = [*Secret.__annotations__].index("custom_metadata")
 _NEWER_FIELDS_KEY = "0"
-_NEWER_FIELDS = ("created_by?", "deleted_by?", "last_updated_by?")
+_NEWER_FIELDS = ("created_by?", "deleted_by?", "last_updated_by?", "dismissed_expiry?")
 _ORIGINAL_FIELD_COUNT = len(Secret.__annotations__) - len(_NEWER_FIELDS)
 
 

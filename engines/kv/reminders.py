@@ -1,4 +1,4 @@
-"""Reminder events for secrets that have an ``expires`` date in their custom metadata.
+"""Reminder events and problems for secrets that have an ``expires`` date in their custom metadata.
 
 The ID of a scheduled reminder includes the expiry date that it is for. If that date has changed by the time the
 reminder is due, the reminder is ignored.
@@ -10,12 +10,40 @@ from contextlib import suppress
 
 from ...common.clock import rfc3339
 from ...framework.storage import View
+from ...framework.toolkit.expiry import mark_due
 from ...framework.toolkit.kv_backend import EXPIRES, KvBackend, expiry
-from .records import Secret
+from .records import Secret, is_readable
 
 TASK_PREFIX = "reminders/"
+PROBLEM_KIND = "secret_expiry"
 _DAY_SECONDS = 86400
-_DAYS_BEFORE = (30, 7, 1, 0)
+_PROBLEM_DAYS_BEFORE = 7
+_DAYS_BEFORE = (30, _PROBLEM_DAYS_BEFORE, 1, 0)
+
+
+def reportable_expiry(secret: Secret, now: float) -> float | None:
+    """Return when a secret expires if that is a problem now, and otherwise None.
+
+    A secret without any version counts, because its metadata may track a credential that is stored elsewhere.
+    """
+    if not secret.custom_metadata or secret.custom_metadata.get(EXPIRES, "") == secret.dismissed_expiry:
+        return None
+    latest = secret.get_version(secret.current_version)
+    if latest is not None and not is_readable(latest, now):
+        return None
+    with suppress(ValueError):
+        expires_at = expiry(secret.custom_metadata)
+        if expires_at is not None and expires_at - _PROBLEM_DAYS_BEFORE * _DAY_SECONDS <= now:
+            return expires_at
+    return None
+
+
+def update_problem(engine: KvBackend, storage: View, path: str, secret: Secret | None) -> None:
+    """Mark a secret for the server's next check if it is a problem, or else clear its problem immediately."""
+    if secret is not None and reportable_expiry(secret, engine.clock.time()) is not None:
+        mark_due(storage, path)
+    elif engine.context.problems.of_kind(PROBLEM_KIND):
+        engine.context.job(path, PROBLEM_KIND).clear()
 
 
 def expiry_warnings(secret: Secret) -> list[str]:
@@ -52,4 +80,5 @@ def send_reminder(engine: KvBackend, storage: View, path: str, secret: Secret, u
         days = round((expires_at - engine.clock.time()) / _DAY_SECONDS)
         details = {"data_path": f"data/{path}", EXPIRES: rfc3339(expires_at), "days": str(days), "modified": "false"}
         engine.context.system.notify("kv-v2/expires", f"metadata/{path}", lambda: details, storage=storage)
+        update_problem(engine, storage, path, secret)
         schedule(engine, storage, path, secret)

@@ -6,6 +6,7 @@
     upgraded                    the time when the mount was upgraded from version 1
     v1/<path>                   a version 1 secret that has not been changed since
     deleted/, deleted-*/        secrets that can be restored, see recycle_bin.py
+    expiry/                     the secrets that expire soon, see framework/toolkit/expiry.py
 
 The paths of secrets are readable in the storage keys. The data of secrets is not.
 
@@ -29,6 +30,7 @@ from ...framework.messages import Request
 from ...framework.params import Field, PageParams, Params
 from ...framework.recent_cache import IDLE_SECONDS
 from ...framework.storage import ReadView, View
+from ...framework.toolkit.expiry import EXPIRY_PREFIX
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from ...framework.toolkit.kv_backend import KvBackend
 from . import reminders, v1
@@ -70,7 +72,7 @@ class SecretStore(KvBackend):
 
     family = "kv"
     repair_rules = SecretRepairRules(
-        data=("v1/", "metadata/", "versions/", "deleted/", "deleted-earlier/", "deleted-versions/")
+        data=("v1/", "metadata/", "versions/", "deleted/", "deleted-earlier/", "deleted-versions/", EXPIRY_PREFIX)
     )
     replaces_damaged_entries = False  # see ``rebuild_secret``
 
@@ -122,6 +124,7 @@ class SecretStore(KvBackend):
         raw = secret.encode()
         storage.put(metadata_key(path), raw)
         self._metadata_cache.prime(path, raw, secret)  # so that the next write need not decode it
+        reminders.update_problem(self, storage, path, secret)
 
     async def load_data(self, storage: ReadView, path: str, number: int) -> bytes | None:
         """Return the data of a version as JSON text, or None if there is none."""
@@ -174,6 +177,7 @@ class SecretStore(KvBackend):
         for number in secret.versions:
             storage.delete(version_key(path, int(number)))
         storage.delete(metadata_key(path))
+        reminders.update_problem(self, storage, path, None)
 
     def put_with_history(self, storage: View, path: str, history: SecretWithHistory) -> None:
         """Store a secret with its history at a path that has no secret, and schedule its expiry reminder."""

@@ -10,6 +10,7 @@ from ...framework.params import Field, Params
 from ...framework.routes import delete, list_, patch, read, scan, update
 from .config import ConfigRoutes
 from .data import DataRoutes
+from .expiry import SecretExpiry
 from .metadata import MetadataRoutes
 from .transfer import SecretTransfer
 from .versions import VersionRoutes
@@ -24,7 +25,7 @@ class AnyPath(Params):
     path: Annotated[str, Field("A path outside the API of this engine.")]
 
 
-class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, SecretTransfer):
+class KvV2(ConfigRoutes, DataRoutes, MetadataRoutes, VersionRoutes, SecretTransfer, SecretExpiry):
     """Store versioned secrets, encrypted, each at a path of your choice.
 
     Every write creates a new version. Versions can be read by number, deleted, undeleted and destroyed. When there are

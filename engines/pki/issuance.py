@@ -26,10 +26,10 @@ from . import certificate_builder, constraints, name_policy, pem, subject, x509_
 from .authorities import Authorities, Issuer, Key, format_serial
 from .certificate_builder import CertificateTemplate
 from .csr_parser import SigningRequest, parse_csr
+from .expiry import ExpiryRoutes
 from .keypairs import PrivateKey, PublicKey, key_type_and_bits
 from .lifetimes import Lifetime, MountTtls, compute_validity, limit_to_issuer_expiry
 from .names import Names, host_name
-from .revocation_store import RevocationStore
 from .role_fields import FLAGS, KEY_TYPES_WITHOUT_BITS, RoleFields
 from .signature_algorithms import algorithm
 from .store import Cluster
@@ -70,7 +70,7 @@ class RequestedValidity:
     not_after: str = ""
 
 
-class IssuanceBase(RevocationStore):
+class IssuanceBase(ExpiryRoutes):
     """Base class with the certificate signing logic that the routes share."""
 
     async def parse_verified_csr(self, der: bytes) -> SigningRequest:
@@ -182,7 +182,7 @@ class IssuanceBase(RevocationStore):
         template = CertificateTemplate(subject, key, validity, extensions)
         issued = await self.sign_template(storage, authorities, issuer, template, role.signature_bits, pss=role.use_pss)
         if not role.no_store:
-            self.store_certificate(storage, issued.serial, issued.der)
+            await self.store_issued(storage, issued.serial, issued.der)
         return issued
 
     async def sign_template(

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ...framework.repair import RepairRules
+from ...framework.toolkit.expiry import EXPIRY_PREFIX
 from .acme import AcmeRoutes
 from .cel import CelRoutes
 from .certs import CertRoutes
@@ -35,7 +36,7 @@ class Pki(
     that clients may request.
     """
 
-    repair_rules = RepairRules(data=(CERTIFICATES,))
+    repair_rules = RepairRules(data=(CERTIFICATES, EXPIRY_PREFIX))
 
     def adopted_lease(self, secret_type: str, internal: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]] | None:
         """Convert the type and internal data of a Vault PKI lease during migration. Returns None for other types."""

@@ -1,7 +1,7 @@
 """The storage of a mount, and the base class of the engine's routes.
 
 authorities              all issuers and keys (``Authorities``)
-config/<name>            settings of the mount: urls, cluster, crl, auto-tidy
+config/<name>            settings of the mount: urls, cluster, crl, auto-tidy, expiry
 role/<name>              the fields of a role
 cel-role/<name>          the program of a CEL role
 cert/<serial>            an issued certificate, in DER; the serial number has "-" between its bytes
@@ -9,6 +9,7 @@ revoked/<serial>         the revocations of the certificates with this serial nu
 revoked-by/<authority>/  the index of a CRL's entries, whose names are ``<serial>.<seconds since the epoch>``, and
                          ``.<reason>`` if there is one
 crl/<authority>/         the CRLs as they were last built, and ``changed`` if something was revoked since
+expiry/                  what is needed to report expiring certificates (``expiry.py``)
 """
 
 from __future__ import annotations

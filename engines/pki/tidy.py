@@ -299,7 +299,7 @@ class TidyRoutes(CrlStore):
         remove = run.settings["tidy_invalid_certs"] if expired is None else expired and run.settings["tidy_cert_store"]
         if not remove or await storage.get(REVOKED + name) is not None:
             return False
-        storage.delete(CERTIFICATES + name)
+        await self.delete_certificate(storage, name)
         return True
 
     async def _tidy_revoked(self, storage: View, run: TidyRun, name: str) -> bool:
@@ -310,7 +310,7 @@ class TidyRoutes(CrlStore):
         if not all(self._is_expired(der, run.settings["revoked_safety_buffer"]) for der in certificates):
             return False
         await delete_revocations(storage, name, revocations)
-        storage.delete(CERTIFICATES + name)
+        await self.delete_certificate(storage, name)
         return True
 
     def _is_expired(self, der: bytes | None, buffer: int) -> bool | None:

@@ -19,6 +19,10 @@ class DismissalParams(Params):
     checksum: Annotated[str, Field("Checksum of the list that you have read, so that no newer entry is lost.")] = ""
 
 
+class ExpiryParams(Params):
+    subject: Annotated[str, Field("Subject of the problem, which is the path of a secret or a certificate.")]
+
+
 class ProblemRoutes(RouteGroup):
     reports: ProblemReports
     sends_notifications: Callable[[], bool]
@@ -28,6 +32,7 @@ class ProblemRoutes(RouteGroup):
     release_hold: Callable[[], Awaitable[None]]
     abandoned_credentials: Callable[[], Awaitable[dict[str, Any]]]
     dismiss_abandoned: Callable[[str], Awaitable[None]]
+    dismiss_expiry: Callable[[str], Awaitable[None]]
 
     @read("problems", sudo=True, node="this", denies_limited_tokens=True, not_in_vault=True)
     async def read_problems(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -51,6 +56,11 @@ class ProblemRoutes(RouteGroup):
     async def dismiss_abandoned_credentials(self, req: CoreRequest, p: DismissalParams) -> None:
         """Dismiss the problem about abandoned credentials. This does not revoke them."""
         await self.dismiss_abandoned(p.checksum)
+
+    @delete("problems/expiry/{subject:path}", sudo=True, writes=False, node="active", not_in_vault=True)
+    async def dismiss_expiry_problem(self, req: CoreRequest, p: ExpiryParams) -> None:
+        """Dismiss the problem about an expiring secret or certificate. A secret is listed again if its date changes."""
+        await self.dismiss_expiry(p.subject)
 
     @update("clock/confirm", sudo=True, not_in_vault=True)
     async def confirm_time(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:

@@ -31,6 +31,7 @@ from ..installation import NO_CLUSTER, load_cluster
 from ..lockdown.lockdown import LOCKDOWN_ID_KEY
 from ..mounts.layout import CLUSTER_KEY
 from ..namespaces.server import CurrentValues
+from ..problems.expiry import ExpiryWatcher
 from ..problems.problems import ProblemReports
 from ..repair.lost_writes import LostWrites
 from ..repair.monitor import StorageMonitor
@@ -129,6 +130,7 @@ class Components(LocalServer):
         self.problem_reports = ProblemReports(
             self.problems, self.clock, self.metrics, self._events, self.storage_monitor.entry_name
         )
+        self.expiry_watcher = ExpiryWatcher(self.problems, lambda: self.namespaces)
 
     @property
     def config(self) -> ServerConfig:

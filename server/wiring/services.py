@@ -190,6 +190,7 @@ _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
         "release_hold": s.core.restore_hold.release,
         "abandoned_credentials": lambda: list_abandoned(s.tenant.store),
         "dismiss_abandoned": lambda checksum: dismiss_abandoned(s.tenant.store, checksum),
+        "dismiss_expiry": s.core.expiry_watcher.dismiss,
     },
     "SnapshotAutoRoutes": lambda s: {
         "area": s.area(CONFIG_PREFIX, STATUS_PREFIX, REPORT_KEY),

@@ -176,7 +176,7 @@ class CelRoutes(CelEngine, IssuanceBase):
             req.storage, authorities, issuer, to_sign, bits, pss=output.get("use_pss", False)
         )
         if not output.get("no_store"):
-            self.store_certificate(req.storage, issued.serial, issued.der)
+            await self.store_issued(req.storage, issued.serial, issued.der)
         return issued
 
     def _cel_response(

@@ -1,10 +1,11 @@
-"""Renews the root CA of ``caveau setup``, and reports the CA certificates that expire soon."""
+"""Renews the root CA of ``caveau setup``, and runs the checks for CAs, certificates and secrets that expire soon."""
 
 from __future__ import annotations
 
 import asyncio
 import logging
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from ....common.clock import Clock, rfc3339
@@ -71,13 +72,35 @@ def _new_expiry(not_before: float, not_after: float, clock: Clock) -> float:
 
 
 async def watch_expiry(core: Core, wakeup: asyncio.Event) -> None:
-    """Run ``report_expiry`` periodically and whenever ``wakeup`` is set, until cancelled."""
+    """Check what expires, periodically and whenever ``wakeup`` is set, until cancelled."""
     while True:
         await wait_at_most(_CHECK_INTERVAL_SECONDS, wakeup)
         wakeup.clear()
         job = core.problems.job("maintenance", "CA certificates")
         with job.running("the check of the CAs"), job.attempt("failed to check when the CAs expire"):
             await report_expiry(core)
+        with core.problems.job("maintenance", "expiry dates").attempt("failed to check what expires"):
+            await report_expiring_objects(core)
+
+
+async def report_expiring_objects(core: Core) -> None:
+    """Report expiring secrets and issued certificates. The mount of the setup's CA is watched by default."""
+    from .setup_ca import setup_mount_point
+
+    if (namespaces := core.namespaces) is None or not namespaces.active:
+        return
+    if (mount := namespaces.root.router.get(setup_mount_point(namespaces.root))) and mount.entry.type == "pki":
+        from ....engines.pki.expiry import ExpiryRoutes  # a server without a PKI mount does not load it
+
+        if isinstance(mount.engine, ExpiryRoutes):
+            await mount.engine.system.transact(mount.engine.watch_by_default)
+    await core.expiry_watcher.check(partial(_listener_certificates, namespaces.root))
+
+
+async def _listener_certificates(tenant: Tenant) -> tuple[str, ...]:
+    from .mount import shared_certificates  # a server without a PKI mount does not load it
+
+    return await shared_certificates(tenant)
 
 
 async def report_expiry(core: Core) -> None:

@@ -17,6 +17,7 @@ from ....common.errors import CaveauError, InvalidRequest, NotFound, Unavailable
 from ....framework import Response
 from ....framework.tls.certificates import alternative_names
 from ....framework.tls.name_constraints import forbidden_names
+from ....framework.toolkit.intact_reads import get_intact
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...clock.server_clock import ServerClock
 from ...mounts.layout import ROOT
@@ -51,6 +52,12 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
     if not tenant.namespaces.active:
         raise Unavailable("the active node has not issued a certificate yet")
     return await _sign(tenant, path, await asyncio.to_thread(CertificateRequest, names, path), key, postdated)
+
+
+async def shared_certificates(tenant: Tenant) -> tuple[str, ...]:
+    """Return the paths, relative to their mounts, of the latest certificates that were issued to listeners."""
+    stored = [await get_intact(tenant.store, STORAGE_PREFIX + name) for name in await tenant.store.list(STORAGE_PREFIX)]
+    return tuple(f"cert/{_serial(CertificatePair(pem).certificate).replace(':', '-')}" for pem in stored if pem)
 
 
 async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]) -> Sequence[str]:

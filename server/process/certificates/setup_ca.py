@@ -5,7 +5,8 @@ Nothing in the storage marks that CA, and its name proves nothing, because the g
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from collections.abc import Mapping
+from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
@@ -22,9 +23,18 @@ _BACKDATING_SECONDS: Final = 30, 86400  # depending on the release
 _MAX_INITIALIZATION_SECONDS: Final = 60
 
 
+def setup_mount_point(tenant: Tenant) -> str:
+    """Return the path at which the setup has created its CA, or "" if this is not a home server."""
+    return str(_request_fields(tenant).get("path", "")).removesuffix("root/generate/internal")
+
+
+def _request_fields(tenant: Tenant) -> Mapping[str, Any]:
+    return next((item.fields for item in tenant.current.config.first_requests if item.path == _REQUEST), {})
+
+
 async def is_created_by_setup(tenant: Tenant, point: str, root: x509.Certificate) -> bool:
     """Return whether ``root``, an issuer of the mount at ``point``, is the setup's CA or a renewal of it."""
-    fields = next((item.fields for item in tenant.current.config.first_requests if item.path == _REQUEST), {})
+    fields = _request_fields(tenant)
     if fields.get("path") != f"{point}root/generate/internal" or root.subject.rfc4514_string() != _SUBJECT:
         return False
     domains = _permitted_domains(root)

@@ -9,7 +9,7 @@ import { listKvMounts, toKvMount } from "../secrets/kv";
 import { SecretSearch } from "../secrets/search";
 import { ApplicationTiles, listOwnApplications } from "./application-tiles";
 import "./dashboard.css";
-import { ExpiringCard } from "./expiring";
+import { ExpiringTokenCard } from "./expiring-token";
 import { FavouritesCard } from "./favourites";
 import { fetchFirstSteps, FirstStepsCard } from "./first-steps";
 import { HealthCard } from "./health";
@@ -68,7 +68,7 @@ export function DashboardPage(): JSX.Element {
                   isShared={!isAdministrator}
                   hideIfEmpty={!isAdministrator && Array.isArray(applications) && applications.length > 0}
                 />
-                <ExpiringCard />
+                <ExpiringTokenCard />
                 {isOperator ? <HealthCard problems={problems} projects={projects} /> : null}
               </div>
             </>

@@ -9,6 +9,8 @@ const CONSEQUENCES: Record<string, string> = {
   restore: "This dismisses all problems that name what a restore has undone. Repeat the changes that you need first.",
   storage_outdated: "This keeps the current data, and lets the schedules delete the newer snapshot in time.",
   ca_trust: "This deletes the CA's earlier certificate. Install the new one on each device first.",
+  issued_certificate_expiry: "You will not be reminded of this certificate again. It still expires.",
+  secret_expiry: "You will not be reminded of this secret again, unless its expiry date changes.",
 };
 
 interface Props {

@@ -133,6 +133,8 @@ export async function createRootCa({ mount, name, domains, ttl }: RootCaOptions)
   };
   // Every new mount gets this warning, but devices that install a root CA have no missing certificate to fetch.
   await save(`${encodePath(path)}/root/generate/internal`, settings, /authority information access/);
+  // The CA is usable without this, so a user whose policy does not cover the path can still finish the guide.
+  await nullIfDenied(post(`${encodePath(path)}/config/expiry`, { enabled: true }));
 }
 
 /** The fields of the role form. */

@@ -1,14 +1,10 @@
 // API calls for the certificates that a PKI mount has stored.
 
 import { encodePath, listKeys, listWithInfo, nullIfDenied } from "../api";
-import { secondsUntil } from "../format";
 
 export interface Certificate {
   serial: string;
   name: string;
-  /** The common name and DNS SANs, sorted and joined. Certificates with equal `names` are renewals of each other. */
-  names: string;
-  notBefore: string;
   notAfter: string;
   /** Null if the user may not list the revoked certificates. */
   revoked: boolean | null;
@@ -17,7 +13,6 @@ export interface Certificate {
 interface CertificateInfo {
   common_name?: string;
   dns_names?: string[];
-  not_before: string;
   not_after: string;
 }
 
@@ -42,8 +37,6 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
         certificates.push({
           serial,
           name: names.find((name) => name !== "localhost") ?? names[0] ?? serial,
-          names: [...names].sort().join(),
-          notBefore: info.not_before,
           notAfter: info.not_after,
           revoked: revoked && revoked.has(serial),
         });
@@ -52,29 +45,4 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
     if (keys.length < PAGE_SIZE) break;
   }
   return certificates.sort((a, b) => a.notAfter.localeCompare(b.notAfter));
-}
-
-/** The final fraction of its lifetime in which a certificate is overdue. Automated clients renew earlier. */
-const RENEWAL_WINDOW_FRACTION = 1 / 6;
-
-/** How long a certificate stays overdue after it has expired. Its host may have been retired, so this must end. */
-const MAX_OVERDUE_MS = 30 * 86_400_000;
-
-/** Return the certificates that are close to expiry or have just expired, and have no newer replacement. */
-export function dueForRenewal(certificates: Certificate[]): Certificate[] {
-  const latestExpiryByNames = new Map<string, number>();
-  for (const { names, notAfter, revoked } of certificates) {
-    if (!revoked) latestExpiryByNames.set(names, Math.max(latestExpiryByNames.get(names) ?? 0, Date.parse(notAfter)));
-  }
-  return certificates.filter(({ names, notBefore, notAfter, revoked }) => {
-    const remainingMs = secondsUntil(notAfter) * 1000;
-    const lifetimeMs = Date.parse(notAfter) - Date.parse(notBefore);
-    const isLatest = !names || latestExpiryByNames.get(names) === Date.parse(notAfter);
-    return (
-      !revoked &&
-      isLatest &&
-      remainingMs > -Math.min(lifetimeMs, MAX_OVERDUE_MS) &&
-      remainingMs < lifetimeMs * RENEWAL_WINDOW_FRACTION
-    );
-  });
 }

@@ -84,7 +84,7 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
         type="date"
         value={expires.slice(0, 10)}
         onValueChange={setExpires}
-        hint="The date on which this password or key expires in the system that issued it. The dashboard reminds you beforehand."
+        hint="The date on which this password or key expires in the system that issued it. The server reminds its administrators a week before."
       />
       {rows.map(([key, value], index) => (
         <div class="entry note" key={index}>

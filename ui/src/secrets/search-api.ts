@@ -21,7 +21,6 @@ interface SearchQuery {
   /** Also search usernames and URLs in the secrets' data. */
   data?: boolean;
   /** Only secrets that expire within this many seconds, earliest first. */
-  expires_within?: number;
 }
 
 /** Check whether a hit's path, metadata or data contains every one of the lowercase `words`. */
