@@ -194,6 +194,7 @@ def test_a_new_engine_gets_a_lasting_ca_and_a_role_keeps_other_changes(page, cli
         page.wait_for_text("Role saved.")
         issued = client.write(f"{name}/issue/servers", common_name="nas.home.lan")["data"]
         assert issued["expiration"] > time.time() + 360 * 86_400
+        assert client.read(f"{name}/config/expiry")["data"] == {"enabled": True}
 
         for days in (30, 90):
             page.click("Edit servers")

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -90,7 +92,7 @@ def test_an_old_link_to_a_deleted_secret_restores_it(page, client):
     client.delete("secret/metadata/gone")
 
 
-def test_a_secret_is_found_by_its_notes_and_expires(page, client, accessible):
+def test_a_secret_is_found_by_its_notes_and_expires(page, page_server, client, accessible):
     client.write_data("secret/data/shop/mail", data={"data": {"username": "ann"}})
     notes = {"provider": "Postfix", "expires": "2099-01-31"}
     client.write_data("secret/metadata/shop/mail", data={"custom_metadata": notes})
@@ -114,9 +116,14 @@ def test_a_secret_is_found_by_its_notes_and_expires(page, client, accessible):
     page.wait_for_text("Expires in")
     saved = client.read("secret/metadata/shop/mail")["data"]["custom_metadata"]
     assert saved == {"provider": "Dovecot", "expires": soon}
+    os.kill(page_server.pid, signal.SIGHUP)  # instead of waiting a minute for the next check
+    until(lambda: "secret/shop/mail" in str(client.read("sys/problems")))
     page.click("Dashboard")
-    page.click("secret/shop/mail")
-    page.wait_for_text("Dovecot")
+    page.wait_for_text(f"secret expires at {soon}")
+    page.click("Dismiss")
+    page.click("Dismiss the problem")
+    until(lambda: "A secret expires" not in page.text)
+    assert "secret/shop/mail" not in str(client.read("sys/problems"))
 
 
 def test_a_folder_is_renamed_and_a_secret_copied(page, client, accessible):

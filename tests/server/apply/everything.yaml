@@ -32,6 +32,7 @@ pki/config/urls: {issuing_certificates: "https://vault.example.com/v1/pki/ca"}
 pki/root/generate/internal: {common_name: Home CA, issuer_name: home, key_type: ec, ttl: 87600h}
 pki/roles/web: {allowed_domains: example.com, allow_subdomains: true, max_ttl: 720h, key_type: ec, key_bits: 256}
 pki/config/acme: {enabled: false}
+pki/config/expiry: {enabled: true}
 pki/config/auto-tidy: {enabled: true, tidy_cert_store: true, interval_duration: 12h}
 
 sys/mounts/ssh: {type: ssh}
