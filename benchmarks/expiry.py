@@ -17,14 +17,20 @@ import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from dataclasses import replace
 from pathlib import Path
 
-from servers import CAVEAU, Server, previous_release
+from servers import CAVEAU, Product, Server, previous_release
 
 CONNECTIONS = 16
 SETTLING_SECONDS = 20
 MAX_EXTRA_MS_PER_MINUTE = 30  # three ticks of the clock that measures CPU time
 SCAN_TIMEOUT_SECONDS = 1800
+
+
+def without_scrub(product: Product) -> Product:
+    """The daily check of the storage begins a minute after each start, and would dominate the measurement."""
+    return replace(product, config=lambda *place: "storage_scrub_interval = 0\n" + product.config(*place))
 
 
 def post_many(server: Server, count: int, request: Callable[[int], tuple[str, object]]) -> None:
@@ -95,7 +101,7 @@ def main() -> int:
     options = parser.parse_args()
     count, minutes = (1000, 1) if options.quick else (100_000, 2)
     with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory:
-        server = Server(previous_release(), Path(directory))
+        server = Server(without_scrub(previous_release()), Path(directory))
         try:
             server.start()
             server.initialise()
@@ -104,7 +110,7 @@ def main() -> int:
             print(f"{count:,} secrets and {count:,} certificates", flush=True)
             previous = idle_ms_per_minute(server, minutes)
             print(f"idle, {server.name}: {previous:.0f} ms of CPU time per minute", flush=True)
-            server.product = CAVEAU
+            server.product = without_scrub(CAVEAU)
             restart(server)
             print(f"scan at the upgrade: {scan_cpu_seconds(server):.1f} s of CPU time", flush=True)
             current = idle_ms_per_minute(server, minutes)
