@@ -46,6 +46,7 @@ nav:
       - installation.md
       - home.md
       - services.md
+      - certificates.md
       - sync.md
       - server.md
       - login-proxy.md

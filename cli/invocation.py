@@ -42,6 +42,10 @@ class Invocation:
             self._client = Client(Settings.from_flags(self.flags)._replace(is_composed=self._is_composed))
         return self._client
 
+    def use_client(self, client: Client) -> None:
+        """Replace the client that the flags and the environment describe."""
+        self._client = client
+
     @property
     def echoing_client(self) -> Client:
         """The client for a command's only request, whose response the command prints even if it is wrapped.

@@ -13,6 +13,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 from .data import path_argument, print_keys
 from .kv_generate import GENERATE, fields_to_write
+from .kv_machine import MACHINE, as_machine
 from .kv_mount import MOUNT, VERSIONS, KvLocation, is_mistaken_api_path, locate, parse_versions, split_data_and_metadata
 from .kv_warnings import read_after_write, read_before_write, warn_about_changes
 
@@ -324,7 +325,7 @@ KV = Group(
         Lazy("patch", "Update some fields of a secret", ".commands.kv_patch:PATCH"),
         Command(
             "put",
-            put,
+            as_machine(put),
             "Writes a secret. The new version contains only the fields that you specify. To keep the "
             "existing fields, use\n"
             '"caveau kv patch".\n\n'
@@ -333,7 +334,7 @@ KV = Group(
             summary="Write a secret",
             usage="[options] KEY [DATA]",
             arity=Arity(1, None, ">1"),
-            flags=(CAS, GENERATE, MOUNT),
+            flags=(CAS, GENERATE, MACHINE, MOUNT),
             formats=True,
             field=True,
         ),

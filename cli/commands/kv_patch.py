@@ -12,6 +12,7 @@ from ..flags import Flag
 from ..invocation import Invocation
 from .kv import print_write_response
 from .kv_generate import GENERATE, fields_to_write
+from .kv_machine import MACHINE, as_machine
 from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
 from .kv_warnings import has_risky_name, read_after_write, warn_about_changes
 
@@ -128,7 +129,7 @@ def _version_number(metadata: dict[str, Any], path: str) -> int:
 
 PATCH = Command(
     "patch",
-    patch,
+    as_machine(patch),
     "Updates the specified fields of a secret. Other fields are unchanged. If your token lacks the "
     "patch\ncapability, the command reads and rewrites the secret instead.\n\n"
     "    $ caveau kv patch -mount=secret db/prod password=-\n"
@@ -140,6 +141,7 @@ PATCH = Command(
     flags=(
         Flag("cas", "int", "Check-and-set: update the secret only if its current version matches this number."),
         GENERATE,
+        MACHINE,
         MOUNT,
         Flag(
             "method",

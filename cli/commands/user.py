@@ -13,8 +13,8 @@ from ..client import APIError, ClientError
 from ..command import ONE, Arity, Command, Group
 from ..errors import CommandError
 from ..flags import Flag
+from ..identity_output import EXIT_INCOMPLETE, client_without_wrapping, extract_data, is_local, link_base, print_removal
 from ..invocation import Invocation
-from .identity_output import EXIT_INCOMPLETE, client_without_wrapping, extract_data, is_local, link_base, print_removal
 
 _INVITATION_PAGE = "/ui/#/invitation/"
 

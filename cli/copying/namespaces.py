@@ -27,6 +27,7 @@ from .remaining import copy_remaining
 from .restrictions import LoginRestrictions, is_restricting, policy_rules
 from .servers import Data, Mount, NotCopied, RestrictionLost, ServerPair, differs
 
+_CERTIFICATE_NAMES = "identity/certificate-name"
 _LOCKOUT_PREFIX = "user_lockout_"
 _CONTROL_GROUP = re.compile(r'\bcontrol_group"?\s*[={:]')
 
@@ -115,6 +116,9 @@ async def _copy_contents(servers: ServerPair, mounts: Mapping[str, Mount], only:
         if is_selected:
             with servers.step(mount.path):
                 await _copy_checked_mount(servers, mount, accessor, skipped)
+    if not only and _CERTIFICATE_NAMES in (await servers.source_description()).listable_paths():
+        with servers.step("certificate names"):  # They need the AppRoles and the PKI mounts.
+            await servers.copy_each(servers.copy, servers.walk_source(_CERTIFICATE_NAMES))
     with servers.step("other settings"):
         await copy_remaining(servers, only, [mount.path for mount in mounts.values()], skipped)
         if not only:

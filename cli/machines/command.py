@@ -11,7 +11,10 @@ from ...common.text import printable
 from .. import terminal, transport
 from ..client import APIError, ClientError
 from ..command import ONE, Command, Group
-from ..commands.identity_output import (
+from ..envelope import Secret
+from ..errors import CommandError
+from ..flags import Flag
+from ..identity_output import (
     EXIT_INCOMPLETE,
     client_without_wrapping,
     extract_data,
@@ -20,9 +23,6 @@ from ..commands.identity_output import (
     print_removal,
     report_sections,
 )
-from ..envelope import Secret
-from ..errors import CommandError
-from ..flags import Flag
 from ..invocation import Invocation
 from .join import JOIN, is_unprotected, sync_advice
 from .manifests import SERVER_ADDRESS, UNIQUE_NAMES, print_manifests
@@ -33,7 +33,8 @@ _HOST_MOUNT = {"mount": "approle"}
 
 def add(run: Invocation) -> int:
     name, paths = run.args[0], run.flags.get_strings("read")
-    access = {"grants": dict.fromkeys(paths, "reader"), "policies": run.flags.get_strings("policy")}
+    access: dict[str, Any] = {"grants": dict.fromkeys(paths, "reader"), "policies": run.flags.get_strings("policy")}
+    access |= _certificate_fields(run)
     if account := run.flags.get_string("service-account"):
         return _add_service_account(run, access | {"name": name, "service_account": account})
     with run.on_error(f"Error adding {name}"):
@@ -50,7 +51,16 @@ def add(run: Invocation) -> int:
     if not any(access.values()):
         terminal.warn(f"It cannot read anything yet. Run: caveau grant add -user=machine-{code['name']} PATH")
     secrets = _example_secrets(run, code["entity_id"], paths) if run.is_table else []
-    return run.print_once(lambda: _print_code(run, code, f"Added the machine {code['name']}.", secrets))
+    names = access.get("certificates", [])
+    return run.print_once(lambda: _print_code(run, code, f"Added the machine {code['name']}.", secrets, names))
+
+
+def _certificate_fields(run: Invocation) -> dict[str, Any]:
+    fields: dict[str, Any] = {"pki_mount": mount} if (mount := run.flags.get_string("pki-mount")) else {}
+    if run.flags.is_set("certificates"):
+        names = (name.strip() for text in run.flags.get_strings("certificates") for name in text.split(","))
+        fields["certificates"] = list(filter(None, names))
+    return fields
 
 
 def _supports_machines(run: Invocation) -> bool:
@@ -82,7 +92,7 @@ def new_code(run: Invocation) -> int:
     for section in report_sections(code, "it"):
         terminal.warn(f"{section}\n")  # not on standard output, from which scripts take the code
     message = "Created a join code. Earlier credentials " + ("are revoked." if revoke else "stay valid.")
-    return run.print_once(lambda: _print_code(run, code, message, []))
+    return run.print_once(lambda: _print_code(run, code, message, [], []))
 
 
 def list_(run: Invocation) -> int:
@@ -103,10 +113,12 @@ def show(run: Invocation) -> int:
         machine = extract_data(run, response)
     if not run.is_table:
         return run.print_data(machine)
+    pki_mounts = sorted({mount or "disabled" for mount in machine.get("certificates", {}).values()})
     run.print_table([
         ("Name", machine["name"]),
         ("Access", _access(machine)),
         ("Last login", _last_login(machine)),
+        *([("PKI mount", ", ".join(pki_mounts))] if pki_mounts else []),
         *([("Service account", account)] if (account := machine.get("service_account")) else []),
         ("Role" if account else "AppRole", f"auth/{machine['mount']}role/{machine['name']}"),
         ("Entity", printable(machine["entity_name"]) or "n/a"),
@@ -126,12 +138,13 @@ def show(run: Invocation) -> int:
 
 def tune(run: Invocation) -> int:
     flags = [flag for flag in ("clear-reports", "notify") if run.flags.is_set(flag)]
-    if not flags:
-        raise CommandError("Specify -notify=true, -notify=false or -clear-reports.", 1)
+    body = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags} | _certificate_fields(run)
+    if not body:
+        raise CommandError("Specify -certificates, -pki-mount, -notify=true, -notify=false or -clear-reports.", 1)
     with run.on_error(f"Error tuning {run.args[0]}"):
-        body = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags}
-        _with_mount(run, lambda mount: run.client.write(f"{_machine_path(run)}/tune", mount | body))
-    return run.echo(f"Success! Tuned the machine {run.args[0]}.")
+        run.print_warnings(_with_mount(run, lambda mount: run.client.write(f"{_machine_path(run)}/tune", mount | body)))
+    advice = [_certificate_advice(name) for name in body.get("certificates", [])[-1:]]
+    return run.echo(" ".join([f"Success! Tuned the machine {run.args[0]}.", *advice]))
 
 
 def remove(run: Invocation) -> int:
@@ -186,7 +199,7 @@ def _example_secrets(run: Invocation, entity_id: str, paths: list[str]) -> list[
     return [path for path in dict.fromkeys(examples.values()) if path.isprintable()]
 
 
-def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: list[str]) -> int:
+def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: list[str], names: list[str]) -> int:
     if field := run.flags.get_string("field"):
         return run.print_field(code.get(field), field, "response")
     if not run.is_table:
@@ -195,11 +208,21 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
         terminal.warn(f"The code has the address {code['address']}. On another host, join with -address=URL.")
     elif is_unprotected(transport.parse_address(code["address"])):
         terminal.warn(f"{code['address']} does not use TLS, so the host must join with -allow-http.")
+    advice = [sync_advice(*secrets[:1])] if secrets or not names else []
+    advice += [_certificate_advice(names[0])] if names else []
     return run.print_success(
         f'{message} If the host has no client yet, copy the file from "caveau write-client FILE" there.\n'
         f"On the host, run:\n\n    caveau machine join\n\n"
         f"Enter this join code. It works once, until {code['expire_time']}:\n\n    {code['join_code']}\n\n"
-        f"{sync_advice(*secrets[:1])}"
+        + "\n\n".join(advice)
+    )
+
+
+def _certificate_advice(name: str) -> str:
+    return (
+        "To get a certificate, run this on the host, in the directory for tls.crt and tls.key:\n\n"
+        f"    caveau sync add -certificate={name} -command='systemctl reload-or-restart SERVICE'\n\n"
+        'It is renewed by the service that "caveau sync install" installs.'
     )
 
 
@@ -209,6 +232,9 @@ def _project_row(project: dict[str, Any]) -> tuple[str, str, str]:
         latest = f"the latest is v{secret['latest_version']}" if secret["latest_version"] else "deleted"
         version = f" v{secret['version']}" if secret["version"] else ""
         secrets.append(printable(path) + version + f" ({latest})" * (secret["status"] == "behind"))
+    for names, certificate in project.get("certificates", {}).items():
+        expiry = f" (expires {time[:10]})" if (time := certificate["expire_time"]) else ""
+        secrets.append(f"certificate for {printable(names)}{expiry}")
     status = f"{project['status']}: {project['failure']}" if project["failure"] else project["status"]
     status += " (with edits on the host)" if project.get("edited") else ""
     status += " (files only: restart its service after a change)" if project.get("files_only") else ""
@@ -228,6 +254,7 @@ def _last_login(machine: dict[str, Any]) -> str:
 def _access(machine: dict[str, Any]) -> str:
     items = [path if level == "reader" else f"{path} ({level})" for path, level in machine["grants"].items()]
     items += [f"policy {name}" for name in machine["policies"]] + [f"group {name}" for name in machine["groups"]]
+    items += [f"certificate for {name}" for name in machine.get("certificates", ())]
     notes = " (may be incomplete)" * machine["incomplete"] + " (disabled)" * machine["disabled"]
     return f"{', '.join(map(printable, items)) or 'none'}{notes}"
 
@@ -236,6 +263,8 @@ _MOUNT = Flag(
     "mount", "string", "Path of the auth method. The default is approle, or kubernetes for a service account."
 )
 _CA = Flag("ca", "string", 'Which CAs the host accepts: "server" for the server\'s own, or "system" for public ones.')
+_CERTIFICATES = Flag("certificates", "strings", "All DNS names that its certificates may have, separated by commas.")
+_PKI_MOUNT = Flag("pki-mount", "string", "PKI mount that issues its certificates. The default is the server's own CA.")
 _TTL = Flag("ttl", "duration", "Time until the join code expires, at most 7 days. The default is 1 hour.")
 
 MACHINE = Group(
@@ -251,7 +280,8 @@ MACHINE = Group(
             add,
             "Creates a machine, and prints the join code for its host. The AppRole auth method is enabled if\n"
             'necessary. To change its access later, use "caveau grant" with -user=machine-NAME.\n\n'
-            "    $ caveau machine add nas -read=secret/immich -read=secret/common/\n\n"
+            "    $ caveau machine add nas -read=secret/immich -read=secret/common/\n"
+            "    $ caveau machine add proxy -certificates=wiki.home.arpa,git.home.arpa\n\n"
             "For a Kubernetes service account, it prints manifests for the External Secrets Operator instead:\n\n"
             "    $ caveau machine add web -service-account=shop/web -read=secret/web |\n"
             "        kubectl apply -f -",
@@ -263,7 +293,9 @@ MACHINE = Group(
             mixes_flags=True,
             flags=(
                 _CA,
+                _CERTIFICATES,
                 _MOUNT,
+                _PKI_MOUNT,
                 Flag("policy", "strings", "Name of a policy, for access to other secrets engines. May be repeated."),
                 Flag("read", "strings", "KV secret that it may read, or a folder with a final slash. May be repeated."),
                 SERVER_ADDRESS,
@@ -304,13 +336,18 @@ MACHINE = Group(
             formats=True,
             field=True,
             mixes_flags=True,
-            flags=(_CA, _MOUNT, Flag("revoke", "bool", "Revoke its credentials, codes, tokens and webhooks."), _TTL),
+            flags=(
+                _CA,
+                _MOUNT,
+                Flag("revoke", "bool", "Revoke its credentials, tokens and certificates."),
+                _TTL,
+            ),
         ),
         Command(
             "remove",
             remove,
-            "Deletes a machine, revokes its tokens and leases, and lists the secrets that it could read, so that you\n"
-            f"can rotate them. The exit code is {EXIT_INCOMPLETE} if any revocation failed.\n\n"
+            "Deletes a machine, revokes its tokens, leases and certificates, and lists the secrets that it could\n"
+            f"read, so that you can rotate them. The exit code is {EXIT_INCOMPLETE} if a revocation failed.\n\n"
             "    $ caveau machine remove nas",
             summary="Delete a machine and revoke its access",
             usage="[options] NAME",
@@ -334,16 +371,21 @@ MACHINE = Group(
         Command(
             "tune",
             tune,
-            "Changes how the server treats the reports of a machine's hosts. For a host that is often off:\n\n"
+            "Sets the DNS names for which a machine can get TLS certificates. The list replaces the earlier one,\n"
+            "and the certificates for a name that you leave out are revoked. To remove all names, pass an empty list.\n"
+            "\n    $ caveau machine tune nas -certificates=nas.home.arpa,ldap.home.arpa\n\n"
+            "It also changes how the server treats the reports of its hosts. For a host that is often off:\n\n"
             "    $ caveau machine tune laptop -notify=false",
-            summary="Turn a machine's notifications on or off",
+            summary="Change a machine's certificate names or notifications",
             usage="[options] NAME",
             arity=ONE,
             mixes_flags=True,
             flags=(
+                _CERTIFICATES,
                 Flag("clear-reports", "bool", "Delete the reports of its hosts. Those that still run report again."),
                 _MOUNT,
                 Flag("notify", "bool", "Send a notification if a change has not arrived after an hour."),
+                _PKI_MOUNT,
             ),
         ),
     ),

@@ -6,9 +6,9 @@ import os
 
 from ...common.text import printable
 from .. import terminal
-from ..commands.identity_output import extract_data, is_local, link_base
 from ..files import read_text
 from ..flags import Flag
+from ..identity_output import extract_data, is_local, link_base
 from ..invocation import Invocation
 
 _ADDRESS_VARIABLE = "CAVEAU_SERVICE_ADDR"  # The Helm chart sets it in the server's pod.

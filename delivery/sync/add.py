@@ -7,8 +7,10 @@ import os
 import re
 import shlex
 import subprocess
+import tomllib
 from contextlib import closing, suppress
 from pathlib import Path
+from typing import Any
 
 from ...cli import dotenv, terminal
 from ...cli.errors import CommandError
@@ -18,6 +20,7 @@ from ...cli.machines.credentials import default_machine, load_credential
 from ...common.host.files import write_private
 from ..fields import unsafe_names
 from ..reading import canonical_path
+from .certificates import fetch_and_plan
 from .command_files import compose_files, require_trusted_commands
 from .compose import copies
 from .compose.client import Compose
@@ -26,14 +29,17 @@ from .compose.proof import survey
 from .delivery import deliver, finish
 from .errors import Outage, ProjectError
 from .passes import Syncer
-from .plan import Change, plan
+from .plan import Change
 from .processes import Processes
 from .project import FILE_NAME, Project, load_project, read_project_text
 from .rendering import parse_env
 from .state import Record, State, Update, is_service_running
 from .target import Target
 
-_FILE_FLAGS = ("file", "field", "template", "delimiters", "raw", "allow", "mode", "owner")
+_SECRET_FLAGS = ("field", "template", "delimiters", "raw", "allow")
+_FILE_FLAGS = ("file", "mode", "owner", *_SECRET_FLAGS)
+_SHELL_OPERATORS = frozenset({"&&", "||", "|", ";", "&", "<", ">", ">>"})
+_COMMAND_HINT = '# After a change, caveau sync can run a command:\n# command = ["systemctl", "try-restart", "NAME"]\n'
 _SERVICE_VARIABLES = re.compile(r"PATH|HOME|USER|LOGNAME|SHELL|LANG|XDG_RUNTIME_DIR|DOCKER_(HOST|CONTEXT|CONFIG)")
 _PROBE_TIMEOUT_SECONDS = 30
 
@@ -41,7 +47,12 @@ _PROBE_TIMEOUT_SECONDS = 30
 def add(run: Invocation) -> int:
     directory, flags = Path.cwd(), run.flags
     record, project_file = Record.of(directory), directory / FILE_NAME
-    if not run.args and (not project_file.exists() or any(map(flags.is_set, _FILE_FLAGS))):
+    if flags.is_set("certificate"):
+        if run.args or any(map(flags.is_set, _SECRET_FLAGS)):
+            raise CommandError("Add the certificate and each secret with separate commands.", 1)
+    elif flags.is_set("key-file"):
+        raise CommandError("-key-file needs -certificate.", 1)
+    elif not run.args and (not project_file.exists() or any(map(flags.is_set, _FILE_FLAGS))):
         raise CommandError("Name the secret, for example: caveau sync add secret/nas/immich", 1)
     previous = record.load().machine if record.path.exists() else ""
     machine = load_credential(flags.get_string("machine") or previous or default_machine()).name
@@ -49,14 +60,13 @@ def add(run: Invocation) -> int:
         with record.locked():
             state = finish(record.load()) if previous else State(str(directory), machine, {}, {}, {})
             try:
-                text = _extended_text(directory, flags, run.args) if run.args else None
+                text = _changed_text(directory, flags, run.args)
                 project = load_project(directory, text)
                 require_trusted_commands(project)
                 if not previous and project.compose and (removed := record.load_removed()):
                     state = _with_earlier_notes(project, state, removed)
-                secrets = {path: syncer.source(machine).read(path, state) for path in project.secrets}
                 force_command = "" if flags.get_bool("force") else "this command with -force"
-                changes = plan(project, state, syncer.source(machine), secrets, force_command)
+                secrets, changes = fetch_and_plan(project, state, syncer.source(machine), force_command)
                 for change in changes:
                     _require_replaceable(directory, change)
             except (ProjectError, Outage) as error:
@@ -111,25 +121,96 @@ def _warn_about_copies(project: Project, changes: list[Change]) -> None:
                 terminal.warn(warning)
 
 
-def _extended_text(directory: Path, flags: Flags, paths: list[str]) -> str | None:
-    """Return the project file with a table for the new file, or None if it already has that table."""
-    table = _file_table(directory, flags, [canonical_path(path) for path in paths])
-    if not (directory / FILE_NAME).exists():
+def _changed_text(directory: Path, flags: Flags, paths: list[str]) -> str | None:
+    """Return the project file with the new table and command, or None if it already has them."""
+    table, exists = "", (directory / FILE_NAME).exists()
+    if flags.is_set("certificate"):
+        table = _certificate_table(flags)
+    elif paths:
+        table = _file_table(directory, flags, [canonical_path(path) for path in paths])
+    addition = load_project(directory, f"command = []\n{table}") if table else None
+    old = read_project_text(directory) if exists else ""
+    if addition and not exists:
         others = sorted(path.name for path in directory.glob("*.env"))
-        if others and ".env" not in others and not flags.get_string("file"):  # No service may read a new .env.
+        # No service may read a new .env.
+        if paths and others and ".env" not in others and not flags.get_string("file"):
             choices = " or ".join(shlex.quote(f"-file={name}") for name in others)
             raise ProjectError("config", f"There is no .env here. Add {choices}, or -file=.env to create it.")
-        return _preamble([] if flags.get_bool("raw") else _find_compose(load_project(directory, table))) + table
-    (new,) = load_project(directory, table).files
-    for file in load_project(directory).files:
-        if file.path == new.path:
-            compared = ["secrets", "field", "template", *filter(flags.is_set, ("delimiters", "raw", "allow", "mode"))]
-            compared += ["user", "group"] * flags.is_set("owner")
-            if any(getattr(file, name) != getattr(new, name) for name in compared):
-                advice = 'Name another file with -file, or edit it and run "caveau sync add" without arguments.'
-                raise ProjectError("config", f"{FILE_NAME} already declares {file.path} differently. {advice}")
-            return None
-    return read_project_text(directory).rstrip("\n") + "\n" + table
+        text = _preamble([] if flags.get_bool("raw") else _find_compose(addition)) + table
+    elif addition and not _is_declared(load_project(directory), addition, flags):
+        text = old.rstrip("\n") + "\n" + table
+    else:
+        text = old
+    text = _with_command(text, flags)
+    return None if text == old else text
+
+
+def _is_declared(project: Project, addition: Project, flags: Flags) -> bool:
+    """Raises ProjectError if the project has one of the files with other settings."""
+    compared = ["secrets", "field", "template", *filter(flags.is_set, ("delimiters", "raw", "allow", "mode"))]
+    compared += ["user", "group"] * flags.is_set("owner")
+    declared = {file.path: file for file in project.files}
+    for new in addition.files:
+        if new.path in declared and any(getattr(declared[new.path], name) != getattr(new, name) for name in compared):
+            advice = 'Name another file with -file, or edit it and run "caveau sync add" without arguments.'
+            raise ProjectError("config", f"{FILE_NAME} already declares {new.path} differently. {advice}")
+    return all(new.path in declared for new in addition.files)
+
+
+def _with_command(text: str, flags: Flags) -> str:
+    command = _parse_command(flags)
+    try:
+        settings = tomllib.loads(text)
+    except tomllib.TOMLDecodeError:
+        return text  # Loading the project explains it.
+    if command is None:
+        if flags.is_set("certificate") and not ("command" in settings or settings.get("compose")):
+            raise ProjectError(
+                "config",
+                "A service keeps its old certificate until it is reloaded, so add a command such as "
+                "-command='systemctl reload-or-restart nginx'. If it reloads the files automatically, add -no-command.",
+            )
+        return text
+    if "command" not in settings:
+        return _format_entry("command", command) + text.replace(_COMMAND_HINT, "")
+    if settings["command"] != command:
+        raise ProjectError(
+            "config", f"{FILE_NAME} already has another command. Edit it there, or use another directory."
+        )
+    return text
+
+
+def _parse_command(flags: Flags) -> list[str] | None:
+    if not flags.is_set("command"):
+        return [] if flags.get_bool("no-command") else None
+    try:
+        words = shlex.split(flags.get_string("command"))
+    except ValueError:
+        raise CommandError("-command has an unclosed quote or a final backslash.", 1) from None
+    if not words or flags.get_bool("no-command"):
+        raise CommandError("Specify either a command with -command, or -no-command.", 1)
+    if not _SHELL_OPERATORS.isdisjoint(words):
+        raise CommandError("-command runs without a shell. To use one, write: -command=\"sh -c 'FIRST && SECOND'\"", 1)
+    return words
+
+
+def _certificate_table(flags: Flags) -> str:
+    path = flags.get_string("file") or "tls.crt"
+    entries = {
+        "names": [name.strip() for names in flags.get_strings("certificate") for name in names.split(",")],
+        "path": path,
+        "key_path": flags.get_string("key-file") or f"{os.path.splitext(path)[0]}.key",
+        **{name: flags.get_string(name) for name in ("mode", "owner")},
+    }
+    return _format_table("certificate", entries)
+
+
+def _format_table(name: str, entries: dict[str, Any]) -> str:
+    return f"\n[[{name}]]\n" + "".join(_format_entry(key, value) for key, value in entries.items() if value)
+
+
+def _format_entry(key: str, value: object) -> str:
+    return f"{key} = {json.dumps(value, ensure_ascii=False)}\n"
 
 
 def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:
@@ -155,8 +236,7 @@ def _file_table(directory: Path, flags: Flags, secrets: list[str]) -> str:
         "raw": flags.get_bool("raw"),
         "allow": sorted(allowed),
     }
-    lines = (f"{key} = {json.dumps(value, ensure_ascii=False)}\n" for key, value in entries.items() if value)
-    return "\n[[file]]\n" + "".join(lines)
+    return _format_table("file", entries)
 
 
 def _require_replaceable(directory: Path, change: Change) -> None:
@@ -203,7 +283,7 @@ def _preamble(compose: list[str]) -> str:
     if compose:
         words = json.dumps(compose, ensure_ascii=False)
         return f"# After a change, caveau sync recreates the running services that use it.\ncompose = {words}\n"
-    return '# After a change, caveau sync can run a command:\n# command = ["systemctl", "try-restart", "NAME"]\n'
+    return _COMMAND_HINT
 
 
 def _describe_updates(project: Project, state: State) -> None:

@@ -108,7 +108,7 @@ def _handler(work: Callable[[Invocation], int], *, only_reads: bool = False) -> 
 _PROMISE = (
     '"current" means that the files match the secrets, that any command has succeeded, and that the containers which\n'
     "had the earlier files are stopped or have the new ones. sync does not notice if you later start a container with\n"
-    "another value, such as a variable from your shell."
+    "another value, such as a variable from your shell. A current certificate is also valid, and not due for renewal."
 )
 _ANY = Arity(0, None)
 _ADD = Command(
@@ -118,11 +118,18 @@ _ADD = Command(
     "file is taken over only if it has the same values. Without PATH, an existing caveau.toml is used as it is.\n\n"
     "    $ caveau sync add secret/nas/immich\n"
     "    $ caveau sync add -file=secrets/db_password -field=password -mode=0644 secret/nas/db\n"
-    "    $ caveau sync add -file=config.yml -template=config.yml.tpl secret/nas/immich",
+    "    $ caveau sync add -file=config.yml -template=config.yml.tpl secret/nas/immich\n\n"
+    "With -certificate, it writes a TLS certificate to tls.crt and its key to tls.key, and renews them. The machine\n"
+    'needs the names from "caveau machine tune -certificates".\n\n'
+    "    $ caveau sync add -certificate=nas.home.arpa -command='systemctl reload-or-restart nginx'",
     summary="Manage a file of the project in this directory", usage="[options] [PATH...]",
     arity=_ANY, http=False, mixes_flags=True,
     flags=(
-        Flag("file", "string", "File to write. The default is .env."),
+        Flag("file", "string", "File to write. The default is .env, or tls.crt for a certificate."),
+        Flag("certificate", "strings", "DNS names of a TLS certificate, separated by commas, instead of a secret."),
+        Flag("key-file", "string", "File for the certificate's key. The default is -file with the extension .key."),
+        Flag("command", "string", "Command to run after a change. It is split into arguments, and has no shell."),
+        Flag("no-command", "bool", "Accept a certificate without a command, if the service reloads it."),
         Flag("field", "string", "Write exactly the value of this field, instead of an env file."),
         Flag("template", "string", "Render this template, in which {{ .NAME }} is a field, instead of an env file."),
         Flag("delimiters", "string", 'Other delimiters for the template, separated by a space, such as "[[ ]]".'),

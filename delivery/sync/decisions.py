@@ -34,7 +34,8 @@ class Retry(NamedTuple):
     def after(self, error: ProjectError, inputs: str, now: float, interval: float, *, sees_changes: bool) -> Retry:
         """``sees_changes`` means that the inputs change when a secret does."""
         failures = self.failures + 1 if inputs == self.inputs else 1
-        is_visible = sees_changes and error.reason not in ("write", "other")  # No input shows that a disk has space.
+        # No input shows that a disk has space, or that a clock or a CA has been corrected.
+        is_visible = sees_changes and error.reason not in ("write", "certificate", "other")
         delay = Backoff(1, _MAX_RETRY_INTERVALS if is_visible else REREAD_INTERVALS).delay(failures)
         due = now if error.reason == "restart" else now + interval * delay  # Looking for the owner's restart is safe.
         return Retry(inputs, due, failures, error.reason, str(error), error.diagnosis)

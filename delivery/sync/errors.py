@@ -3,7 +3,9 @@
 from collections.abc import Sequence
 from typing import Literal, NamedTuple
 
-Reason = Literal["config", "denied", "missing", "older", "edited", "render", "write", "command", "restart", "other"]
+Reason = Literal[
+    "certificate", "config", "denied", "missing", "older", "edited", "render", "write", "command", "restart", "other"
+]
 Cause = Literal[
     "compose", "edit", "elsewhere", "exited", "guest", "image", "options", "paused", "removed", "resource", "scale"
 ]

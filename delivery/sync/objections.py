@@ -42,6 +42,9 @@ def place_objection(project: Project, state: State, file: File, old: Content | N
 def edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -> ProjectError | None:
     if last and (last.content == digest(old) or last.values == digest(values_of(file, old))):
         return None
+    start = "has been edited" if last else "already exists"
+    if file.is_certificate:
+        return ProjectError("edited", f"{file.path} {start}, so Caveau does not replace it.")
     line = [ours == theirs for ours, theirs in zip_longest(old.split(b"\n"), new.split(b"\n"))].index(False) + 1
     detail = " in the white space at its end." if old.rstrip() == new.rstrip() else f", first in line {line}."
     if file.is_env:
@@ -61,7 +64,6 @@ def edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -
         if not last and not file.raw and values_of(file._replace(raw=True), old) == values_of(file, new):
             advice = "If you imported it with -raw, add -raw here too."
             return ProjectError("render", f"{file.path} differs from the secret only in its quoting. {advice}")
-    start = "has been edited" if last else "already exists"
     return ProjectError("edited", f"{file.path} {start}, and differs from {' and '.join(file.secrets)}{detail}")
 
 

@@ -58,6 +58,8 @@ def plan(
     changes = [_plan_file(project, state, file, source, secrets, force=not force_command) for file in project.files]
     for change in changes if force_command else ():
         if error := change.objection:
+            if change.file.is_certificate:
+                raise ProjectError(error.reason, f"{error}\nTo get a new certificate, run: {force_command}")
             has_values = change.old and values_of(change.file, change.old.data)  # Or an import would erase the secret.
             has_choice = has_values and error.reason not in ("render", "write")
             keep = _keeping_advice(project, state, change, source, secrets) + "\n" if has_choice else ""

@@ -19,14 +19,21 @@ from .trust import require_trusted
 
 FILE_NAME = "caveau.toml"
 MAX_NAME_LENGTH = 256  # of a project or a secret's path in a report
+CERTIFICATE_FIELDS = ("certificate", "private_key")
+CERTIFICATE_PREFIX = "/certificate:"  # It begins the path of a certificate, and that of no secret.
+_MAX_CERTIFICATE_NAMES_LENGTH = 4096
 _MAX_SOURCE_BYTES = 1 << 20
 _PROJECT_KEYS: dict[str, type] = {"compose": list, "command": list, "timeout": str, "apply_edits": bool}
 _FILE_KEYS: dict[str, type] = {"path": str, "secret": list, "mode": str, "owner": str}
+_CERTIFICATE_KEYS: dict[str, type] = {"names": list, "path": str, "key_path": str, "mode": str, "owner": str}
 _TYPE_NAMES = {str: "a string in quotes", list: 'a list of strings, such as ["a", "b"]', bool: "true or false"}
 
 
 class File(NamedTuple):
-    """A ``[[file]]`` table. ``template`` is the template's text. A ``mode``, ``user`` or ``group`` of -1 is not set."""
+    """A ``[[file]]`` table, or one of the two files of a ``[[certificate]]``.
+
+    ``template`` is the template's text. A ``mode``, ``user`` or ``group`` of -1 is not set.
+    """
 
     path: str
     secrets: tuple[str, ...]
@@ -43,6 +50,10 @@ class File(NamedTuple):
     def is_env(self) -> bool:
         return self.field is None and self.template is None
 
+    @property
+    def is_certificate(self) -> bool:
+        return self.secrets[0].startswith(CERTIFICATE_PREFIX)
+
 
 class Project(NamedTuple):
     directory: Path
@@ -57,16 +68,27 @@ class Project(NamedTuple):
         return sorted({path for file in self.files for path in file.secrets})
 
 
+def certificate_names(path: str) -> list[str]:
+    """Return the DNS names if ``path`` stands for a certificate, and otherwise an empty list."""
+    return path.removeprefix(CERTIFICATE_PREFIX).split(",") if path.startswith(CERTIFICATE_PREFIX) else []
+
+
 def load_project(directory: Path, text: str | None = None) -> Project:
     """Read the project file, or ``text`` in its place, and the templates. Raises ProjectError."""
     try:
         require_trusted(directory)
         table = _parse_toml(read_project_text(directory) if text is None else text)
-        entries = table.pop("file", None)
+        entries, certificates = _pop_tables(table, "file"), _pop_tables(table, "certificate")
         _check_keys(table, _PROJECT_KEYS)
-        if not (entries and isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)):
+        if not (entries or certificates):
             raise ValueError("it needs a [[file]] table for each file")
         files = tuple(_parse_file(directory, entry) for entry in entries)
+        files += tuple(file for entry in certificates for file in _parse_certificate(entry))
+        if certificates and not ("command" in table or table.get("compose")):
+            raise ValueError(
+                "a service keeps its old certificate until it is reloaded, so set command or compose. If the service "
+                "reloads the files automatically, set command = []"
+            )
         sources = {FILE_NAME, *(entry["template"] for entry in entries if "template" in entry)}
         taken = {os.path.realpath(directory / name) for name in sources}
         for file in files:
@@ -115,33 +137,64 @@ def _parse_toml(text: str) -> dict[str, Any]:
         raise ValueError(f"{error}. Retype the character there, which is U+{ord(character):04X} ({name}).") from None
 
 
+def _pop_tables(table: dict[str, Any], name: str) -> list[dict[str, Any]]:
+    entries = table.pop(name, [])
+    if not (isinstance(entries, list) and all(isinstance(entry, dict) for entry in entries)):
+        raise ValueError(f"it needs a [[{name}]] table for each {name}")
+    if misplaced := {key for entry in entries for key in entry} & _PROJECT_KEYS.keys():
+        raise ValueError(f"move {min(misplaced)} above the first [[{name}]]")
+    return entries
+
+
+def _parse_certificate(entry: dict[str, Any]) -> list[File]:
+    _check_keys(entry, _CERTIFICATE_KEYS)
+    if not all(entry.get(key) for key in ("names", "path", "key_path")):
+        raise ValueError("each [[certificate]] needs names, a path and a key_path")
+    names = dict.fromkeys(name.lower().removesuffix(".") for name in entry["names"])
+    if not all(re.fullmatch("[a-z0-9.-]+", name) for name in names):
+        raise ValueError("the names of a certificate must be DNS names such as nas.home.arpa, without wildcards")
+    if len(text := ",".join(names)) > _MAX_CERTIFICATE_NAMES_LENGTH:
+        raise ValueError(f"the names of a certificate are limited to {_MAX_CERTIFICATE_NAMES_LENGTH} characters")
+    return [
+        File(_parse_path(path), (CERTIFICATE_PREFIX + text,), field, None, (), False, (), *_parse_permissions(entry))
+        for path, field in zip((entry["path"], entry["key_path"]), CERTIFICATE_FIELDS, strict=True)
+    ]
+
+
+def _parse_path(path: str) -> str:
+    if path.startswith("~"):
+        raise ValueError("a path must be absolute, or relative to the project, and cannot start with ~")
+    return str(Path(path))
+
+
+def _parse_permissions(entry: dict[str, Any]) -> tuple[int, int, int]:
+    """Return the mode, the user and the group."""
+    if "mode" in entry and not re.fullmatch("0?[4-7][0-7]{2}", entry["mode"]):
+        raise ValueError('mode must be like "0640", and let the owner read the file')
+    user, _, group = entry.get("owner", "").partition(":")
+    return int(entry.get("mode", "-1"), 8), *resolve_owner(user, group)
+
+
 def _parse_file(directory: Path, entry: dict[str, Any]) -> File:
     if isinstance(entry.get("secret"), str):
         entry["secret"] = [entry["secret"]]
-    if misplaced := entry.keys() & _PROJECT_KEYS:
-        raise ValueError(f"move {min(misplaced)} above the first [[file]]")
     if "template" in entry:
         _check_keys(entry, _FILE_KEYS | {"template": str, "delimiters": list})
     else:
         _check_keys(entry, _FILE_KEYS | ({"field": str} if "field" in entry else {"raw": bool, "allow": list}))
     if not entry.get("path") or not entry.get("secret"):
         raise ValueError("each [[file]] needs a path and a secret")
-    if entry["path"].startswith("~"):
-        raise ValueError("a path must be absolute, or relative to the project, and cannot start with ~")
     secrets = tuple(map(canonical_path, entry["secret"]))
     if not all(0 < len(path) <= MAX_NAME_LENGTH and path.isprintable() and "?" not in path for path in secrets):
         raise ValueError(f"a secret's path must have 1 to {MAX_NAME_LENGTH} printable characters, and no query")
-    if "mode" in entry and not re.fullmatch("0?[4-7][0-7]{2}", entry["mode"]):
-        raise ValueError('mode must be like "0640", and let the owner read the file')
     if len(delimiters := tuple(entry.get("delimiters", ("{{", "}}")))) != 2 or not all(delimiters):
         raise ValueError('delimiters must be like ["[[", "]]"]')
-    user, _, group = entry.get("owner", "").partition(":")
     template = None
     if "template" in entry:
         template = read_source(directory / entry["template"]).decode(errors="surrogateescape")
     return File(
-        str(Path(entry["path"])), secrets, entry.get("field"), template, delimiters, entry.get("raw", False),
-        tuple(entry.get("allow", ())), int(entry.get("mode", "-1"), 8), *resolve_owner(user, group),
+        _parse_path(entry["path"]), secrets, entry.get("field"), template, delimiters, entry.get("raw", False),
+        tuple(entry.get("allow", ())), *_parse_permissions(entry),
     )  # fmt: skip
 
 

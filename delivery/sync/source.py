@@ -7,6 +7,7 @@ import pwd
 import re
 import shlex
 import socket
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
@@ -22,8 +23,8 @@ from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
 from ..session import LoginDenied, MachineSession
 from ..versions import Version, is_rolled_back, read_version, version_of
-from .errors import Diagnosis, Outage, ProjectError
-from .project import FILE_NAME, MAX_NAME_LENGTH
+from .errors import Diagnosis, Outage, ProjectError, Reason
+from .project import CERTIFICATE_FIELDS, FILE_NAME, MAX_NAME_LENGTH, certificate_names
 from .state import State
 
 _MAX_HOST_LENGTH = 128
@@ -58,7 +59,7 @@ class Source:
         self._reported: dict[str, Any] | None = None  # None unless the last report was accepted
         self._receipt: _Receipt | None = None
         self._outage = self._rejection = ""
-        self.revisions: dict[str, int] = {}
+        self._revisions: dict[str, int] = {}
 
     def start_pass(self, states: Iterable[State]) -> None:
         self._outage, self._reported = "", None
@@ -74,7 +75,7 @@ class Source:
         if projects == self._reported:
             return True
         body = {"host": _label(f"{user_name()}@{socket.gethostname()}", _MAX_HOST_LENGTH), "projects": projects}
-        self._reported, self.revisions = None, {}
+        self._reported, self._revisions = None, {}
         try:
             data = self._call(lambda client: self._send_report(client, body))
         except (ClientError, Outage) as error:
@@ -84,7 +85,7 @@ class Source:
             return False
         self._reported = projects
         if isinstance(revisions := data.get("revisions"), dict):
-            self.revisions = revisions
+            self._revisions = revisions
         return True
 
     def read(self, path: str, state: State) -> Fetched:
@@ -100,10 +101,24 @@ class Source:
                 grant = f"caveau grant add -user=machine-{self._machine} {path}"
                 advice = f"If that is the right path of a KV secret, its owner can run: {grant}"
                 raise ProjectError("denied", f"This machine may not read {path}. {advice}") from None
-            if self._reported is not None or (isinstance(error, APIError) and error.status != 503):
-                raise ProjectError("other", f"Cannot read {path}: {_one_line(error)}") from None
-            self._outage = _one_line(error)  # The other projects of this pass need not wait for the same timeout.
-            raise Outage(self._outage) from None
+            raise self._failure(error, "other", f"Cannot read {path}") from None
+
+    def revision(self, path: str, state: State) -> int | None:
+        """Return a number that changes when the project needs a delivery, or None if the server has sent none."""
+        if not (names := certificate_names(path)):
+            return self._revisions.get(path)
+        id_ = state.versions.get(path, Version()).number
+        revision = self._revisions.get(f"certificate:{','.join(names)}:{id_}")
+        return revision and revision + id_  # The next certificate may be revoked before the next pass.
+
+    def is_certificate_due(self, path: str, held: Version) -> bool:
+        """Raises ProjectError, also if the certificate is due and could not be issued, or Outage."""
+        return bool(self._request_certificate("check", path, id=held.number)["due"])
+
+    def issue_certificate(self, path: str) -> Fetched:
+        """Raises ProjectError or Outage."""
+        data = self._request_certificate("issue", path)
+        return Fetched({name: data[name] for name in CERTIFICATE_FIELDS}, Version(data["id"]), False)
 
     def names_removed_by_rollback(self, path: str, held: int, latest: int) -> set[str]:
         """Return the fields of the version ``held`` that a later restoration of an earlier version has removed."""
@@ -136,6 +151,29 @@ class Source:
         if self._client and not self._outage:
             with suppress(ClientError):
                 self._client.write("auth/token/revoke-self")
+
+    def _request_certificate(self, action: str, path: str, **fields: int) -> dict[str, Any]:
+        def send(client: Client) -> dict[str, Any]:
+            body = {"names": certificate_names(path), "time": int(time.time()), **fields}
+            return client.request_data("POST", f"identity/machine-certificate/{action}", body=body)
+
+        names = ",".join(certificate_names(path))
+        try:
+            return self._call(send)
+        except ClientError as error:
+            if isinstance(error, APIError) and error.status == 403:
+                advice = (
+                    "Its owner can run the next command, with all other names that the machine must keep: "
+                    f"caveau machine tune {self._machine} -certificates={names}"
+                )
+                raise ProjectError("denied", f"This machine may not get a certificate for {names}. {advice}") from None
+            raise self._failure(error, "certificate", f"Cannot get a certificate for {names}") from None
+
+    def _failure(self, error: ClientError, reason: Reason, problem: str) -> ProjectError | Outage:
+        if self._reported is not None or (isinstance(error, APIError) and error.status != 503):
+            return ProjectError(reason, f"{problem}: {_one_line(error)}")
+        self._outage = _one_line(error)  # The other projects of this pass need not wait for the same timeout.
+        return Outage(self._outage)
 
     def _send_report(self, client: Client, body: dict[str, Any]) -> dict[str, Any]:
         """While nothing changes, a digest stands for the report and its response, which keeps the audit log small."""
@@ -189,10 +227,26 @@ def user_name() -> str:
         return str(os.geteuid())
 
 
+def split_versions(state: State) -> tuple[dict[str, int], dict[str, int]]:
+    """Return the versions of the secrets by path, and the IDs of the certificates by their names."""
+    secrets, certificates = {}, {}
+    for path, version in state.versions.items():
+        if names := certificate_names(path):
+            certificates[",".join(names)] = version.number
+        else:
+            secrets[path] = version.number
+    return secrets, certificates
+
+
 def _summary(state: State) -> dict[str, Any]:
     failure = state.failure or ("pending" if state.is_command_due else "")
-    versions = {path: version.number for path, version in state.versions.items()}
-    details = {"failure": failure, "edited": bool(state.edited_files), "files_only": not state.has_command}
+    versions, certificates = split_versions(state)
+    details = {
+        "certificates": certificates,
+        "failure": failure,
+        "edited": bool(state.edited_files),
+        "files_only": not state.has_command,
+    }
     if state.diagnosis and failure in ("command", "restart"):
         details |= _diagnosis_fields(state.diagnosis)
     return {"secrets": versions} | {name: value for name, value in details.items() if value}

@@ -13,6 +13,7 @@ from .compose.copies import describe_old
 from .decisions import describe_problem
 from .errors import ProjectError
 from .rendering import describe_edits
+from .source import split_versions
 from .state import Record, is_service_running
 
 NO_PROJECTS = 'This user has no projects. Run "caveau sync add PATH" in the directory of each.'
@@ -54,15 +55,22 @@ def _describe(record: Record) -> dict[str, Any]:
     notes = [describe_problem(state), _MESSAGES.get(name, "")]
     notes += [describe_edits(*entry) for entry in state.edited_files.items()]
     notes += describe_old(state.copies)
+    secrets, certificates = split_versions(state)
     return {
         "directory": state.directory,
         "status": name,
         "message": "\n".join(filter(None, notes)),
         "age_seconds": age,
-        "secrets": {path: version.number for path, version in state.versions.items()},
-    }
+        "secrets": secrets,
+    } | ({"certificates": list(certificates)} if certificates else {})
 
 
 def _row(project: dict[str, Any]) -> list[str]:
-    secrets = ", ".join(f"{path} (v{number})" if number else path for path, number in project["secrets"].items())
-    return [project["directory"], project["status"], f"{format_compact(project['age_seconds'])} ago", secrets]
+    secrets = [f"{path} (v{number})" if number else path for path, number in project["secrets"].items()]
+    secrets += [f"certificate for {names}" for names in project.get("certificates", ())]
+    return [
+        project["directory"],
+        project["status"],
+        f"{format_compact(project['age_seconds'])} ago",
+        ", ".join(secrets),
+    ]

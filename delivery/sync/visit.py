@@ -19,6 +19,7 @@ from ...agent.errors import format_error
 from ...cli import terminal
 from ..versions import Version
 from . import decisions
+from .certificates import fetch_and_plan
 from .command_files import require_trusted_commands
 from .compose import copies
 from .compose.advice import out_of_reach
@@ -29,7 +30,7 @@ from .compose.update import update_containers
 from .decisions import Memory, Outcome, Retry
 from .delivery import announce, deliver, directories_of, discard_staged, finish
 from .errors import Outage, ProjectError
-from .plan import plan, with_edits
+from .plan import with_edits
 from .processes import Processes, environment_without
 from .project import FILE_NAME, Project, load_project
 from .source import Source
@@ -111,7 +112,7 @@ class Visitor:
         project = load_project(Path(self._state.directory))
         state = self._state._replace(has_command=bool(project.compose or project.command))
         state = state._replace(directories=directories_of(project, state))
-        revisions = [source.revisions.get(path) for path in project.secrets]
+        revisions = [source.revision(path, state) for path in project.secrets]
         contents, now = _read_files(project), time.monotonic()
         fingerprint = _fingerprint(project, revisions, contents)
         if fingerprint != state.fingerprint:
@@ -137,9 +138,8 @@ class Visitor:
         self.memory = self.memory._replace(delivery=Retry(), reread_time=reread_time)
 
     def _write_files(self, project: Project, state: State, source: Source, force: bool) -> list[Content | None]:
-        secrets = {path: source.read(path, state) for path in project.secrets}
         force_command = "" if force else f"caveau sync -force {shlex.quote(state.directory)}"
-        changes = plan(project, state, source, secrets, force_command)
+        secrets, changes = fetch_and_plan(project, state, source, force_command)
         try:
             deliver(project, state, secrets, changes, self._processes)
         finally:

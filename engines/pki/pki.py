@@ -16,6 +16,7 @@ from .intermediates import IntermediateRoutes
 from .issue_routes import IssueRoutes
 from .issuers import IssuerRoutes
 from .keys import KeyRoutes
+from .machine_certificates import MachineIssuance
 from .ocsp import OcspRoutes
 from .resigning import ResigningRoutes
 from .revocations import RevocationRoutes
@@ -28,7 +29,7 @@ from .urls import UrlRoutes
 
 class Pki(
     IssueRoutes, RoleRoutes, RootRoutes, IntermediateRoutes, IssuerRoutes, KeyRoutes, ImportRoutes, RevocationRoutes,
-    CrlRoutes, OcspRoutes, CertRoutes, UrlRoutes, ResigningRoutes, AcmeRoutes, TidyRoutes, CelRoutes,
+    CrlRoutes, OcspRoutes, CertRoutes, UrlRoutes, ResigningRoutes, AcmeRoutes, TidyRoutes, CelRoutes, MachineIssuance,
 ):  # fmt: skip
     """Issue X.509 certificates and publish their revocation status.
 

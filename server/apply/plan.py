@@ -191,8 +191,8 @@ _STAGE_PATTERNS: Final = (
     re.compile(r"(?!identity/).*/(generate|keys)/[^/]+"),
     re.compile(r"(?!identity/|sys/).*"),
     re.compile(r"identity/(entity|oidc/(key|scope)|mfa/method)/.*"),
-    re.compile(r"identity/.*"),
-    re.compile(r"sys/grants/.*"),
+    re.compile(r"identity/(?!certificate-name/).*"),
+    re.compile(r"(sys/grants|identity/certificate-name)/.*"),
 )
 """Path patterns in the order in which objects are written. Quotas come last, because they would slow down the rest."""
 

@@ -32,8 +32,8 @@ _MOUNT_TASKS = {
     # This precedes the password resets, because it revokes their invitations.
     "identity": (
         "TOTP keys are known: run `caveau user lost-phone` for each user with 2FA. Recreate the OIDC clients, and "
-        "replace the credentials of MFA providers. Look for entities, aliases, group members and passkeys that you did "
-        "not add."
+        "replace the credentials of MFA providers. Look for entities, aliases, group members, passkeys and "
+        "certificate names of machines that you did not add."
     ),
     "auth/userpass": (
         "Password hashes are known. Delete unknown users, and run `caveau user reset-password NAME` for the others. "

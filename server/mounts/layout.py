@@ -51,6 +51,7 @@ TOKEN_SALT_KEY = f"namespaces/{ROOT_NAMESPACE_ID}/sys/token/salt"
 CLUSTER_KEY = "core/cluster"
 ENTITY_INDEX_KEY = "core/entity-index"
 NAMESPACES = "core/namespaces/"
+MACHINE_CERTIFICATES = "identity/machine-certificates/"  # below the prefix of each namespace
 MACHINE_REPORTS = "identity/machine-report/"  # below the prefix of each namespace
 NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""

@@ -54,6 +54,7 @@ if TYPE_CHECKING:
 
     from ..identity.credentials.credentials import CredentialRevoker
     from ..identity.credentials.deleted_accounts import DeletedAccounts
+    from ..identity.credentials.machine_certificates import MachineCertificates
     from ..identity.machines.reports import MachineReports
     from ..identity.mfa.changes import Enrollments
     from ..identity.mfa.login import LoginMfa
@@ -290,7 +291,7 @@ class Tenant:
 
         return CredentialRevoker(
             self.namespace, self.store, self.tokens, self.identity, self.sessions, self.session_revocations,
-            self.two_factor,
+            self.two_factor, self.machine_certificates,
             partial(self.hooks.webhooks_owned_by, self.namespace), partial(self.hooks.disable_webhooks, self.namespace),
         )  # fmt: skip
 
@@ -304,7 +305,13 @@ class Tenant:
     def machine_reports(self) -> MachineReports:
         from ..identity.machines.reports import MachineReports
 
-        return MachineReports(self.namespace, self.store, self.router, self.identity)
+        return MachineReports(self.namespace, self.store, self.router, self.identity, self.machine_certificates)
+
+    @cached_property
+    def machine_certificates(self) -> MachineCertificates:
+        from ..identity.credentials.machine_certificates import MachineCertificates
+
+        return MachineCertificates(self.namespace, self.router, self.clock)
 
     @cached_property
     def two_factor(self) -> TwoFactor:

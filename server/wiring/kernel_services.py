@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+import socket
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
+from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest, NotFound
 from ..access.tokens.entry import TokenEntry
@@ -33,7 +36,7 @@ _OF_SERVER = (
 _OF_TENANT = (
     "accounts", "ceremonies", "control_groups", "enrollments", "identity", "intents", "leases", "lockout_site", "mfa",
     "mfa_logins", "mounts", "passwords", "policies", "revocations", "revoker", "router", "routing", "sessions",
-    "start_task", "store", "tokens", "two_factor", "wrapping", "machine_reports", "sent_links",
+    "start_task", "store", "tokens", "two_factor", "wrapping", "machine_certificates", "machine_reports", "sent_links",
 )  # fmt: skip
 
 
@@ -135,6 +138,22 @@ async def _server_ca(s: Scope) -> ServerCa:
     return ServerCa()
 
 
+async def _server_names(s: Scope) -> list[str]:
+    """Return the host names of all nodes. Of a node that does not respond, only the cluster address is known."""
+    config, ha = s.core.config, s.core.ha
+    names = [socket.gethostname(), *s.core.public_address.value.names]
+    names += [name for listener in config.listeners for name in listener.tls_acme_domains]
+    addresses = [config.api_addr, config.cluster_addr]
+    if ha is not None:
+        members = await ha.members()
+        nodes = [
+            node for node in await asyncio.gather(*(ha.fetch_node_info(each, again=False) for each in members)) if node
+        ]
+        names += [node.hostname for node in nodes]
+        addresses += [*(member.address for member in members), *(node.api_addr for node in nodes)]
+    return names + [urlsplit(f"//{address.rpartition('//')[2]}").hostname or "" for address in addresses]
+
+
 KERNEL_SERVICES: Services = {
     **{name: attrgetter(f"core.{name}") for name in _OF_SERVER},
     **{name: attrgetter(f"tenant.{name}") for name in _OF_TENANT},
@@ -157,6 +176,7 @@ KERNEL_SERVICES: Services = {
     "seal_core": lambda s: s.core.seal,
     "self_service": _self_service,
     "server_ca": lambda s: partial(_server_ca, s),
+    "server_names": lambda s: partial(_server_names, s),
     "start_tidy": lambda s: partial(s.tenant.tidy, "leases"),
     "storage_type": lambda s: s.core.seal.storage_type,
     "tokens_of": lambda s: s.tenant.sessions.tokens_of,

@@ -128,6 +128,10 @@ class Ledger:
             if each.kind == kind and not each.ended_by and entity in (None, each.entity)
         }
 
+    def live_names(self, kind):
+        """Like ``live``, without the numbers."""
+        return {name.rpartition("#")[0] for name in self.live(kind)}
+
     def end(self, *source, spare=None, kept=()):
         """End what depends on ``source``, except what is from ``kept`` tokens or from the session of ``spare``."""
         spared = {("from", token) for token in (*kept, *(spare.lineage() if spare else ()))}

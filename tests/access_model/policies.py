@@ -35,7 +35,13 @@ DUTIES = {
     "desk-entities": _rules(
         "identity/entity", "identity/entity/+", "identity/entity/+/+", "identity/entity-alias*", "identity/group*"
     ),
-    "desk-users": _rules("identity/user", "identity/entity/id/+/*", "identity/machine*", "auth/approle/role/nas*"),
+    "desk-users": _rules(
+        "identity/user",
+        "identity/entity/id/+/*",
+        "identity/machine*",
+        "identity/certificate-name/*",
+        "auth/approle/role/nas*",
+    ),
     "desk-tokens": _rules("auth/token/revoke*", "auth/token/lookup-accessor", "auth/token/accessors/"),
     "desk-mfa": _rules("identity/mfa/method/*", "identity/mfa/login-enforcement/*", "identity/mfa/require"),
     "desk-mounts": _rules("sys/auth*", "sys/mounts*", "sys/remount", "sys/deletions*"),

@@ -61,7 +61,11 @@ def test_offboarding_after_a_move_and_another_change_of_the_alias_keeps_the_rule
 @pytest.mark.parametrize("tactic", ["none", *TACTICS])
 def test_replacing_and_removing_a_machine_keeps_the_rules(tactic):
     step = {"by": "admin", "adversary": "editor", "adversary's tactic": tactic}
-    operations = "add_machine", "replace_machine_credential", "remove_machine", "add_machine"
+    step |= {"names": "both", "name": "nas.home.arpa"}
+    operations = (
+        "add_machine", "set_certificate_names", "remove_certificate_name", "give_certificate_name",
+        "replace_machine_credential", "remove_machine", "add_machine",
+    )  # fmt: skip
     assert not replay([{"namespace": "", "duties": [], "audited": True}, *(step | {"do": name} for name in operations)])
 
 

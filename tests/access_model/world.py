@@ -151,6 +151,8 @@ class World:
     def _add_login_features(self):
         root = self.client.root
         root("update", "sys/auth/approle", type="approle")
+        root("update", "sys/mounts/pki", type="pki", config={"max_lease_ttl": 3650 * DAY})
+        root("update", "pki/root/generate/internal", common_name="CA", key_type="ec", ttl=3650 * DAY)
         root("update", "auth/token/roles/orphan", orphan=True)
         root("update", "auth/token/roles/job", allowed_entity_aliases=["job"])
         root("update", "identity/passkey/config", origins=[ORIGIN])

@@ -31,8 +31,8 @@ CAVEAU_ONLY_FLAGS = {
     "operator raft snapshot restore": {"allow-incomplete"},
     "auth enable": _ENGINE_FLAGS,
     "auth tune": _ENGINE_FLAGS,
-    "kv patch": {"generate"},
-    "kv put": {"generate"},
+    "kv patch": {"generate", "machine"},
+    "kv put": {"generate", "machine"},
 }
 ENTRIES = [(entry, words) for entry in ROOT.children if entry.name != "server" for words in [[entry.name]]]
 

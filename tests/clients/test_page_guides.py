@@ -193,6 +193,18 @@ def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, 
     page.click("pi")
     for text in ("need a restart", "has no command", "keeps edits"):
         page.wait_for_text(text)
+    client.sys.enable_secrets_engine("pki")
+    client.write("pki/root/generate/internal", common_name="CA", key_type="ec")
+    page.click("Add DNS name")
+    page.fill("DNS name", " Wiki.home.arpa. ")
+    page.click("Add name")
+    page.wait_for_text("-certificate=wiki.home.arpa")
+    assert client.read("identity/machine/pi")["data"]["certificates"] == {"wiki.home.arpa": "pki/"}
+    accessible()
+    page.click("Remove name")
+    page.wait_for_text("revokes the machine's certificates")
+    page.run("document.querySelector('dialog form').requestSubmit()")
+    page.wait_for_text("has no names for certificates")
     page.click("Turn notifications off")
     page.wait_for_text("Turn notifications on")
     accessible()

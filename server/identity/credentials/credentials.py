@@ -30,13 +30,14 @@ from ...access.tokens.entry import MOUNT, UNKNOWN_LOGIN, login_key
 from ...access.tokens.generations import ALL_MOUNTS
 from ...access.tokens.join_tokens import JOIN_TOKEN_PREFIX, revoke_join_tokens
 from ...access.tokens.tokens import TokenStore
-from ...mounts.layout import Namespace
+from ...mounts.layout import MACHINE_CERTIFICATES, Namespace
 from ..mfa.changes import remove_factors, remove_passkeys_without_2fa
 from ..mfa.status import TwoFactor
 from ..store.records import Entity
 from ..store.refresh_grants import SESSIONS_FOLDER, RefreshGrant
 from ..store.store import IdentityStore
 from .issued_join_codes import IssuedJoinCodes
+from .machine_certificates import MachineCertificates
 from .session_revocations import SessionRevocations
 from .sessions import MAX_EXAMINED_TOKENS, REVOKE_PATH, Scope, Sessions, manageable_webhooks
 
@@ -119,6 +120,11 @@ class Revocation:
             return {self.req.mount.entry.accessor}
         return self.mounts
 
+    @property
+    def root(self) -> View:
+        """The whole store. Without a request, ``view`` already is that."""
+        return self.view if self.req is None else root_view(self.req)
+
     def covers(self, mount_accessor: str) -> bool:
         return self.mounts is None or mount_accessor in self.mounts
 
@@ -153,6 +159,7 @@ class CredentialRevoker:
     _sessions: Sessions
     _session_revocations: SessionRevocations
     _two_factor: TwoFactor
+    _machine_certificates: MachineCertificates
     _webhooks_owned_by: Callable[[set[str]], list[str]]
     _disable_webhooks: Callable[[set[str]], Awaitable[None]]
 
@@ -212,15 +219,17 @@ class CredentialRevoker:
         view, accessor, damaged = self._identity.view(req), req.mount.entry.accessor, set[str]()
         former = await self._sessions.former_scopes(view, accessor, name, damaged)
         current = [self._sessions.login_scope(entity, accessor, name) for entity in entities]
+        warnings = [_DAMAGED_LOGINS_WARNING] if damaged else []
         for scope in {scope.entity.id: scope for scope in (*former, *current)}.values():
             spared = await self._sessions.of_caller(req, [scope])
             r = Revocation(view, scope.entity, None, req, scopes=[scope], spared=spared, is_reported=False)
             if scope in current:
                 await self._apply(Event.ACCOUNT_DELETED, r)
+                warnings += r.missed.values()
             else:  # The entity that the login has left keeps everything else.
                 await self._revoke_sessions(r)
                 await self._revoke_access_tokens(r)
-        return [_DAMAGED_LOGINS_WARNING] if damaged else []
+        return warnings
 
     def webhooks_of(self, req: CoreRequest, entity: Entity) -> list[str]:
         """Return the enabled webhooks of an entity, like ``manageable_webhooks``."""
@@ -339,6 +348,13 @@ class CredentialRevoker:
         for entity_id in {*r.entity_ids, *r.entity.merged}:
             await revoke_join_tokens(root_view(r.req), entity_id)
 
+    async def _revoke_certificates(self, r: Revocation) -> None:
+        if warnings := await self._machine_certificates.revoke_certificates(r.root, r.entity.id, r.password_mounts):
+            r.missed["certificates"] = " ".join(warnings)
+
+    async def _release_certificate_names(self, r: Revocation) -> None:
+        await self._machine_certificates.release_names(r.root, r.entity.id, r.password_mounts)
+
     async def _remove_factors(self, r: Revocation) -> None:
         assert r.req is not None
         await remove_factors(self._identity, r.req, r.entity.id)
@@ -386,6 +402,7 @@ _PASSWORD_REPLACED: Final = {Event.PASSWORD_CHANGED, Event.PASSWORD_OVERWRITTEN,
 _LOGIN_SUSPENDED: Final = {Event.ALIAS_REMOVED, Event.AUTH_DISABLED, Event.DISABLED}
 _DELETION: Final = {Event.DELETED, Event.OFFBOARDED}
 _ID_REMOVED: Final = {*_DELETION, Event.MERGED}
+_MACHINE_REMOVED: Final = {*_ID_REMOVED, Event.ACCOUNT_DELETED, Event.ALIAS_REMOVED, Event.AUTH_DISABLED}
 
 TOKEN: Final = Kind(
     "Token, with its child tokens",
@@ -517,8 +534,22 @@ KINDS: Final = (
         invalid_after={Event.ACCOUNT_DELETED, Event.DELETED},
         suspended_by=_LOGIN_SUSPENDED,
     ),
+    Kind(
+        "Certificate of a machine",
+        "A machine that has been given its names",
+        revoked_by={*_MACHINE_REMOVED, Event.MACHINE_REVOKED, Event.DISABLED},
+        revoke=CredentialRevoker._revoke_certificates,
+        folder=MACHINE_CERTIFICATES,
+    ),
+    Kind(  # This follows the certificates, because it deletes their list.
+        "Name for a machine's certificates",
+        "A machine, from a user who may update its AppRole and use `sign-verbatim`",
+        revoked_by=_MACHINE_REMOVED,
+        revoke=CredentialRevoker._release_certificate_names,
+        folder=MACHINE_CERTIFICATES,
+    ),
     Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),
-    Kind("AppRole secret ID, or a certificate without a lease", "A token whose policies allow it"),
+    Kind("AppRole secret ID, or another certificate without a lease", "A token whose policies allow it"),
 )
 
 

@@ -16,9 +16,10 @@ _SERVICE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 _MAX_SERVICES: Final = 20
 
 FAILURES: Final = {
+    "certificate": "the server cannot issue its certificate",
     "command": "its command has not succeeded",
     "config": "its caveau.toml cannot be used",
-    "denied": "it may not read a secret",
+    "denied": "it may not read a secret or get a certificate",
     "edited": "a file was edited on the host",
     "missing": "a secret or a field is missing",
     "older": "the server has an older secret than the host",

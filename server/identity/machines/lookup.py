@@ -104,3 +104,15 @@ class MachineGroup(RouteGroup):
             raise NotFound(f"the role {name} at {mount.point} is not a machine")
         entity = await self.identity.entities.by_alias(root_view(req), mount.entry.accessor, role_id, mount.entry)
         return Machine(mount, name, role, role_id, entity)
+
+
+async def machine_login(req: CoreRequest, router: Router, identity: IdentityStore) -> tuple[str, str]:
+    """Return the IDs of the entity and the alias with which the caller has logged in. Raises PermissionDenied."""
+    token = req.caller
+    mount = router.get(token.path.removesuffix("login"))
+    # An entity of another namespace is not found.
+    profile = await identity.profile(identity.view(req), token.entity_id) if token.entity_id else None
+    is_approle = mount is not None and mount.entry.type == "approle" and not mount.entry.registered
+    if not (mount and is_approle and profile and (alias := profile.aliases.get(mount.entry.accessor))):
+        raise PermissionDenied(hint="Only the token of an AppRole login can use this path.")
+    return profile.id, alias.id

@@ -14,17 +14,21 @@ from ....framework import Field, Params, update
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.toolkit.intact_reads import IntactView
 from ....framework.toolkit.kv_backend import KvBackend
+from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
+from ..credentials.machine_certificates import CertificateHolder, MachineCertificates, holder_key
 from ..store.store import IdentityStore
 from .diagnosis import FAILURES, MAX_NAME_LENGTH, parse_diagnosis
+from .lookup import machine_login
 from .reports import Host, MachineReport, MachineReports, Project
 
 _MAX_HOSTS: Final = 32
 _MAX_PROJECTS: Final = 200
 _MAX_SECRETS: Final = 1000  # in all projects of a host
+_MAX_CERTIFICATE_NAMES_LENGTH: Final = 4096
 _MAX_STORED_BYTES: Final = 256 << 10  # for all hosts of a machine
 _REVISION_BYTES: Final = 6  # so that every JSON parser reads the number exactly
 
@@ -35,6 +39,7 @@ class ReportParams(Params):
         "The host's projects by name. Each has secrets, the delivered versions by path, and may have a failure: "
         f"{', '.join(FAILURES)}. files_only says that it has no command, and edited that a file keeps edits. "
         "A failure may have the keyword of a cause, the services that have it, and the services to recreate. "
+        "certificates has the IDs of the delivered certificates, by their names with commas between them. "
         "Without projects, the host's report is deleted."
     )] = field(default_factory=dict)  # fmt: skip
     unchanged_host: Annotated[str, Field(
@@ -46,6 +51,7 @@ class ReportParams(Params):
 class MachineReportRoutes(RouteGroup):
     router: Router
     identity: IdentityStore
+    machine_certificates: MachineCertificates
     machine_reports: MachineReports
 
     @update("machine-report", any_token=True, own_account=True, not_in_vault=True)
@@ -55,16 +61,21 @@ class MachineReportRoutes(RouteGroup):
         The response has a revision for each secret, which is an opaque number that changes when the secret does. It
         is 0 if the secret is missing or the token may not read it, and absent if the secret has no versions. A report
         that equals the previous one writes nothing to storage.
+
+        The revision of certificate:NAMES:ID is 0 if the machine lacks a name, 2 if it is due, and otherwise 1.
         """
-        alias_id, reports = await self._alias_id(req), self.machine_reports
+        (entity_id, alias_id), reports = await machine_login(req, self.router, self.identity), self.machine_reports
+        holder = await self.machine_certificates.stored.get(IntactView(root_view(req)), holder_key(entity_id, alias_id))
         view, now = self.identity.view(req), self.clock.time()
         report = await reports.stored.get(IntactView(view), alias_id)
         if report and p.unchanged_host in report.hosts:
             reports.record_contact(alias_id, report, p.unchanged_host, now)
-            return {"digest": _digest(*await self._with_revisions(req, report.hosts[p.unchanged_host]["projects"]))}
-        projects, revisions = await self._with_revisions(req, _parse_projects(p))
+            unchanged = report.hosts[p.unchanged_host]["projects"]
+            return {"digest": _digest(*await self._with_revisions(req, holder, unchanged))}
+        projects, revisions = await self._with_revisions(req, holder, _parse_projects(p))
         report = report or MachineReport(req.caller.meta["role_name"])
-        if projects and not report.hosts:  # A machine that has lost its access must still be able to report that.
+        # A machine that has lost its access must still be able to report that.
+        if projects and not (report.hosts or holder):
             self._require_access(req)
         previous = report.hosts[p.host]["projects"] if p.host in report.hosts else {}
         for name, project in projects.items():
@@ -83,7 +94,7 @@ class MachineReportRoutes(RouteGroup):
         return {"digest": _digest(projects, revisions), "revisions": revisions}
 
     async def _with_revisions(
-        self, req: CoreRequest, projects: dict[str, Project]
+        self, req: CoreRequest, holder: CertificateHolder | None, projects: dict[str, Project]
     ) -> tuple[dict[str, Project], dict[str, int]]:
         """Return the projects without the versions of secrets that the caller may not read, and the revisions."""
         projects, revisions, yielder = deepcopy(projects), dict[str, int](), CooperativeYield()
@@ -95,6 +106,11 @@ class MachineReportRoutes(RouteGroup):
                     project["secrets"][path], revisions[path] = None, 0
                 elif (times := await self.machine_reports.version_times(path)) is not None:
                     revisions[path] = _revision(times)
+            for names, id_ in project.get("certificates", {}).items():
+                await yielder.maybe_yield()
+                renewal = await self.machine_certificates.renewal(root_view(req), holder, names.split(","), id_)
+                is_due = renewal is not None and renewal.due_time <= self.clock.time()
+                revisions[f"certificate:{names}:{id_}"] = int(renewal is not None) + is_due
         return projects, revisions
 
     def _require_access(self, req: CoreRequest) -> None:
@@ -102,17 +118,6 @@ class MachineReportRoutes(RouteGroup):
         points = (mount.point for mount in self.router if isinstance(mount.engine, KvBackend))
         if not any(map(existing(req.acl).grants_under, points)):
             raise PermissionDenied(hint="Only a machine with access to a KV mount can begin to send reports.")
-
-    async def _alias_id(self, req: CoreRequest) -> str:
-        """Return the ID of the alias with which the caller has logged in. Raises PermissionDenied."""
-        token = req.caller
-        mount = self.router.get(token.path.removesuffix("login"))
-        # An entity of another namespace is not found.
-        profile = await self.identity.profile(self.identity.view(req), token.entity_id) if token.entity_id else None
-        is_approle = mount is not None and mount.entry.type == "approle" and not mount.entry.registered
-        if not (mount and is_approle and profile and (alias := profile.aliases.get(mount.entry.accessor))):
-            raise PermissionDenied(hint="Only the token of an AppRole login can send a report.")
-        return alias.id
 
 
 def _parse_projects(p: ReportParams) -> dict[str, Project]:
@@ -122,16 +127,24 @@ def _parse_projects(p: ReportParams) -> dict[str, Project]:
     for name, fields in p.projects.items():
         if not isinstance(fields, dict) or not isinstance(secrets := fields.get("secrets", {}), dict):
             raise InvalidRequest("each project and its secrets must be an object")
-        count += len(secrets)
+        if not isinstance(certificates := fields.get("certificates", {}), dict):
+            raise InvalidRequest("the certificates of a project must be an object")
+        count += len(secrets) + len(certificates)
         if len(projects) == _MAX_PROJECTS or count > _MAX_SECRETS:
             raise InvalidRequest(f"a report is limited to {_MAX_PROJECTS} projects and {_MAX_SECRETS} secrets")
         for text in (name, *secrets):
             _check_name(text)
-        if not all(type(version) is int and 0 <= version < 2**53 for version in secrets.values()):
+        for names in certificates:
+            _check_name(names, _MAX_CERTIFICATE_NAMES_LENGTH)
+        if not all(
+            type(number) is int and 0 <= number < 2**53 for number in (*secrets.values(), *certificates.values())
+        ):
             raise InvalidRequest("each version must be an integer that is not negative")
         failure = fields.get("failure") or ""
         is_known = failure in ("", *FAILURES)  # A newer client may have more keywords.
         projects[name] = Project(secrets=dict(secrets), failure=failure if is_known else "other", failing_since=0.0)
+        if certificates:
+            projects[name]["certificates"] = dict(certificates)
         for flag in ("edited", "files_only"):
             if fields.get(flag):
                 projects[name][flag] = True
@@ -140,9 +153,9 @@ def _parse_projects(p: ReportParams) -> dict[str, Project]:
     return projects
 
 
-def _check_name(name: str) -> None:
-    if not (0 < len(name) <= MAX_NAME_LENGTH and name.isprintable()):
-        raise InvalidRequest(f"each host, project and path must have 1 to {MAX_NAME_LENGTH} printable characters")
+def _check_name(name: str, limit: int = MAX_NAME_LENGTH) -> None:
+    if not (0 < len(name) <= limit and name.isprintable()):
+        raise InvalidRequest(f"each host, project and path must have 1 to {limit} printable characters")
 
 
 def _digest(projects: Mapping[str, Project], revisions: Mapping[str, int]) -> int:

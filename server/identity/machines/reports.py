@@ -11,6 +11,7 @@ from ....common.clock import parse_rfc3339, rfc3339
 from ....common.errors import InvalidRequest, NotFound, StorageDamaged, existing
 from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.storage import View
 from ....framework.stored_record import StoredRecord
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import IntactView
@@ -19,6 +20,7 @@ from ....storage.prefix import PrefixView
 from ....storage.store import Store
 from ...mounts.layout import MACHINE_REPORTS, Namespace
 from ...mounts.mounts import Router
+from ..credentials.machine_certificates import CertificateHolder, MachineCertificates, Renewal, holder_key
 from ..store.store import IdentityStore
 from .diagnosis import FAILURES, Diagnosis, describe_diagnosis
 
@@ -28,11 +30,15 @@ _MAX_NAMED_PROJECTS: Final = 5
 
 
 class Project(TypedDict):
-    """``secrets`` has the delivered versions by path, or None for a secret that the machine may not read."""
+    """``secrets`` has the delivered versions by path, or None for a secret that the machine may not read.
+
+    ``certificates`` has the IDs of the delivered certificates, by their names with commas between them.
+    """
 
     secrets: dict[str, int | None]
     failure: str
     failing_since: float
+    certificates: NotRequired[dict[str, int]]
     edited: NotRequired[bool]
     files_only: NotRequired[bool]
     diagnosis: NotRequired[Diagnosis]
@@ -63,9 +69,16 @@ class _Delivery(NamedTuple):
 class MachineReports:
     """The reports in one namespace. Paths of secrets have the form that ``caveau kv`` uses."""
 
-    def __init__(self, namespace: Namespace, store: Store, router: Router, identity: IdentityStore) -> None:
+    def __init__(
+        self,
+        namespace: Namespace,
+        store: Store,
+        router: Router,
+        identity: IdentityStore,
+        certificates: MachineCertificates,
+    ) -> None:
         self.stored = Folder(namespace.prefix + MACHINE_REPORTS, MachineReport)
-        self._store, self._router, self._identity = store, router, identity
+        self._store, self._router, self._identity, self._certificates = store, router, identity, certificates
         # By alias ID and host. This is not stored, because a host reports every minute.
         self._last_seen: dict[str, dict[str, float]] = {}
 
@@ -97,10 +110,10 @@ class MachineReports:
             if any(matches(project) for host in report.hosts.values() for project in host["projects"].values())
         }
 
-    async def describe(self, alias_id: str, may: Callable[[str, str], bool]) -> dict[str, Any]:
+    async def describe(self, alias_id: str, may: Callable[[str, str], bool], now: float) -> dict[str, Any]:
         """Return the fields of a response. Only the secrets that ``may`` allows reading are compared."""
         report = await self.stored.get(IntactView(self._store), alias_id) or MachineReport("")
-        hosts, yielder = list[dict[str, Any]](), CooperativeYield()
+        hosts, holder, yielder = list[dict[str, Any]](), await self._holder(alias_id), CooperativeYield()
         for host_name, host in sorted(report.hosts.items()):
             projects, last_seen = list[dict[str, Any]](), self._last_seen.get(alias_id, {}).get(host_name)
             for name, project in sorted(host["projects"].items()):
@@ -112,12 +125,18 @@ class MachineReports:
                     status, latest, _ = await self._compare(path, visible_version, last_seen or host["time"])
                     status = "pending" if is_pending and status == "current" else status
                     secrets[path] = {"latest_version": latest, "status": status, "version": version}
+                certificates = {
+                    names: _describe_certificate(renewal, now, is_pending=is_pending)
+                    for names, renewal in (await self._renewals(holder, project)).items()
+                }
                 failure = "" if is_pending else FAILURES.get(project["failure"], project["failure"])
-                status = failed if failure else _worst_status(*secrets.values())
+                status = failed if failure else _worst_status(*secrets.values(), *certificates.values())
                 projects.append({
                     "edited": project.get("edited", False), "failure": failure,
                     "files_only": project.get("files_only", False), "name": name, "secrets": secrets, "status": status,
                 })  # fmt: skip
+                if certificates:
+                    projects[-1]["certificates"] = certificates
                 if failure:
                     projects[-1] |= describe_diagnosis(name, project["failure"], project.get("diagnosis", {}))
             hosts.append({
@@ -132,7 +151,7 @@ class MachineReports:
         for alias_id in await self.stored.names(self._store):
             with suppress(StorageDamaged):  # which is a problem of its own
                 report = existing(await self.stored.get(self._store, alias_id))
-                if not (role_path := await self._role_path(alias_id, report.name)):
+                if not (role_path := await self.role_path(self._store, alias_id, report.name)):
                     await self._store.change({self.stored.path + alias_id: None})
                     self._last_seen.pop(alias_id, None)
                 elif report.notify and (overdue := await self._overdue_projects(alias_id, report, now)):
@@ -140,17 +159,17 @@ class MachineReports:
                     causes[role_path] = "; ".join(overdue[:_MAX_NAMED_PROJECTS]) + f"; and {rest} more" * (rest > 0)
         return causes
 
-    async def _role_path(self, alias_id: str, name: str) -> str:
+    async def role_path(self, view: View, alias_id: str, name: str) -> str:
         """Return the path of the AppRole that logs in with this alias, or "" if either no longer exists."""
         with suppress(NotFound, InvalidRequest):
-            alias = existing(existing(await self._identity.entities.by_alias_id(self._store, alias_id)).alias(alias_id))
+            alias = existing(existing(await self._identity.entities.by_alias_id(view, alias_id)).alias(alias_id))
             mount = existing({mount.entry.accessor: mount for mount in self._router}.get(alias.mount_accessor))
-            if (await mount.call_engine(self._store, "read", f"role/{name}/role-id")).data["role_id"] == alias.name:
+            if (await mount.call_engine(view, "read", f"role/{name}/role-id")).data["role_id"] == alias.name:
                 return f"{mount.point}role/{name}"
         return ""
 
     async def _overdue_projects(self, alias_id: str, report: MachineReport, now: float) -> list[str]:
-        overdue, yielder = [], CooperativeYield()
+        overdue, holder, yielder = [], await self._holder(alias_id), CooperativeYield()
         for host_name, host in report.hosts.items():
             last_seen = self._last_seen.get(alias_id, {}).get(host_name, host["time"])
             for name, project in host["projects"].items():
@@ -159,9 +178,28 @@ class MachineReports:
                     await yielder.maybe_yield()
                     delivery = await self._compare(path, version, last_seen)
                     causes.append((delivery.waiting_since, f"a change of {path} has not arrived"))
+                renewals = await self._renewals(holder, project)
+                due = {names: each.due_time for names, each in renewals.items() if each and each.due_time <= now}
+                blocked = f"its certificate for {next(iter(due), '')} has not been renewed"
+                if due and project["failure"]:
+                    causes[0] = (project["failing_since"], f"{causes[0][1]}, and {blocked}")
+                # The time of a revocation is unknown, so a host has an hour from its last report.
+                causes += [(max(due_time, last_seen), blocked) for due_time in due.values()]
                 if late := [cause for since, cause in causes if 0 < since <= now - _OVERDUE_SECONDS]:
                     overdue.append(f"{name} on {host_name}: {late[0]}")
         return overdue
+
+    async def _holder(self, alias_id: str) -> CertificateHolder | None:
+        intact = IntactView(self._store)
+        entity = await self._identity.entities.by_alias_id(intact, alias_id)
+        return await self._certificates.stored.get(intact, holder_key(entity.id, alias_id)) if entity else None
+
+    async def _renewals(self, holder: CertificateHolder | None, project: Project) -> dict[str, Renewal | None]:
+        renewals, yielder = {}, CooperativeYield()
+        for names, id_ in project.get("certificates", {}).items():
+            await yielder.maybe_yield()
+            renewals[names] = await self._certificates.renewal(self._store, holder, names.split(","), id_)
+        return renewals
 
     async def _compare(self, path: str, version: int | None, last_seen: float) -> _Delivery:
         if version is None or (times := await self.version_times(path)) is None:
@@ -171,6 +209,13 @@ class MachineReports:
         missed = [time for number, time in created.items() if number > version or int(time) > last_seen]
         is_current = version in times and not missed
         return _Delivery("current" if is_current else "behind", max(times, default=0), min(missed, default=0.0))
+
+
+def _describe_certificate(renewal: Renewal | None, now: float, *, is_pending: bool) -> dict[str, Any]:
+    delivered = "pending" if is_pending else "current"
+    status = delivered if renewal and renewal.due_time > now else "behind"
+    expire_time = rfc3339(int(renewal.expire_time)) if renewal and renewal.expire_time else None
+    return {"expire_time": expire_time, "status": status}
 
 
 def _worst_status(*items: Mapping[str, Any]) -> str:

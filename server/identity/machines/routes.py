@@ -35,11 +35,13 @@ from ...config.public_address import parse_url
 from ...mounts.mounts import Mount
 from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from ..credentials.issued_join_codes import IssuedJoinCodes
+from ..credentials.machine_certificates import MachineCertificates, holder_key
 from ..credentials.sessions import REVOKE_PATH, Scope, Sessions
 from ..store.records import Entity
 from ..users.advice import advice
 from ..users.offboarding import Offboarding, readable_secrets
 from . import service_accounts
+from .certificate_names import parse_names
 from .join_codes import encode_join_code
 from .lookup import Machine, MachineGroup, MachineParams
 from .overlaps import namesake_warnings, shared_secret_warnings
@@ -68,7 +70,14 @@ class CodeParams(MachineParams):
     ttl: Annotated[int, Field("Time until the join code expires, at most 7 days.", SECONDS)] = 3600
 
 
-class NewMachineParams(CodeParams):
+class CertificateParams(MachineParams):
+    certificates: Annotated[
+        tuple[str, ...], Field("All DNS names that its certificates may have, as in identity/certificate-name.")
+    ] = ()
+    pki_mount: Annotated[str, Field("PKI mount for all of these names, as in identity/certificate-name.")] = ""
+
+
+class NewMachineParams(CodeParams, CertificateParams):
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
     grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
     service_account: Annotated[str, Field("Kubernetes service account, as NAMESPACE/NAME, in place of a host.")] = ""
@@ -88,7 +97,7 @@ class ListParams(Params):
         return (not self.secret or self.secret in project["secrets"]) and (has_failed or not self.needs_attention)
 
 
-class TuneParams(MachineParams):
+class TuneParams(CertificateParams):
     notify: Annotated[bool, Field("List a change that has not arrived after an hour as a problem.")] = True
     clear_reports: Annotated[bool, Field("Delete the reports of its hosts. Those that still run report again.")] = False
 
@@ -101,6 +110,7 @@ class MachineRoutes(MachineGroup):
     revoker: CredentialRevoker
     offboarding: Offboarding
     wrapping: Wrapping
+    machine_certificates: MachineCertificates
     machine_reports: MachineReports
 
     @update("machine", not_in_vault=True, checks_absence=True)
@@ -145,7 +155,7 @@ class MachineRoutes(MachineGroup):
         alias = {"name": machine.role_id, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
         marker = {"custom_metadata": service_accounts.UNIQUE_NAMES} if p.service_account else {}
         await subrequests.send("update", "identity/entity-alias", alias | marker)
-        warnings = list[str]()
+        warnings = await _set_certificate_names(req, machine, p, {})
         if p.grants:
             path = f"sys/grants/entity/id/{entity_id}"
             warnings += (await subrequests.send("update", path, {"grants": p.grants}, transactional)).warnings
@@ -186,26 +196,35 @@ class MachineRoutes(MachineGroup):
 
         hosts has the reports of caveau sync, unless the caller may not read the grants. Each status is current, behind
         or failing, or unknown if a secret has no versions or the caller may not read it. last_seen is null until the
-        host has reported to the current active node.
+        host has reported to the current active node. certificates has the machine's DNS names, with their PKI mounts.
         """
         return await self._describe(req, await self._named(req, p))
 
     @update("machine/{name}/tune", not_in_vault=True)
-    async def tune_machine(self, req: CoreRequest, p: TuneParams) -> None:
-        """Turn a machine's notifications on or off, or delete its reports.
+    async def tune_machine(self, req: CoreRequest, p: TuneParams) -> Response | None:
+        """Set the names of a machine's certificates, turn its notifications on or off, or delete its reports.
 
-        The caller must also be allowed to read and update its AppRole.
+        The caller must also be allowed to read and update its AppRole, and to write or delete each changed name below
+        identity/certificate-name. Removing a name revokes the certificates that have it.
         """
         machine = await self._named(req, p)
         await Subrequests(req).send("update", machine.role_path, handler=noop_handler)
         if machine.entity is None or machine.service_account:
-            raise InvalidRequest("this machine has no reports, because it has never logged in with an AppRole")
+            raise InvalidRequest(
+                "this machine has no reports or certificates, because it has never logged in with an AppRole"
+            )
         view, stored = self.identity.view(req), self.machine_reports.stored
         report = await stored.get(IntactView(view), machine.alias_id) or MachineReport(machine.name)
         notify = p.notify if "notify" in p.given else report.notify
         stored.put(
             view, machine.alias_id, replace(report, notify=notify, hosts={} if p.clear_reports else report.hosts)
         )
+        if not {"certificates", "pki_mount"}.intersection(p.given):
+            return None
+        key = holder_key(machine.entity.id, machine.alias_id)
+        current = await self.machine_certificates.names(root_view(req), key, machine.name)
+        warnings = await _set_certificate_names(req, machine, p, current)
+        return Response(warnings=warnings) if warnings else None
 
     @update("machine/{name}/join-code", revokes=True, not_in_vault=True)
     async def create_join_code(self, req: CoreRequest, p: NewCodeParams) -> Response:
@@ -244,11 +263,11 @@ class MachineRoutes(MachineGroup):
         machine, subrequests = await self._named(req, p), Subrequests(req)
         entity = machine.entity
         is_shared = entity is not None and len(entity.aliases) > 1
-        await subrequests.send("delete", machine.role_path)
+        deleted = await subrequests.send("delete", machine.role_path)
         # The secrets are listed outside this transaction, where the role and the alias still exist.
         response = await self._revoke(req, machine, includes_current=is_shared)
         response.data |= {"name": machine.name, "not_revoked": [], "revoked_leases": 0}
-        warnings = list[str]()
+        warnings = list(deleted.warnings)
         with advice(warnings, "what this machine has shared with others"):
             warnings += await namesake_warnings(req, machine, self._mounts())
             warnings += await shared_secret_warnings(req, machine, self.router)
@@ -275,7 +294,7 @@ class MachineRoutes(MachineGroup):
         data: dict[str, Any] = {
             "disabled": False, "entity_id": "", "entity_name": "", "grants": {}, "groups": [], "incomplete": False,
             "last_login": await self._last_login(req, machine), "mount": machine.mount.entry.path, "name": machine.name,
-            "hosts": [], "notify": True, "service_account": machine.service_account, "status": "",
+            "certificates": {}, "hosts": [], "notify": True, "service_account": machine.service_account, "status": "",
         }  # fmt: skip
         if (entity := machine.entity) is not None:
             try:
@@ -283,7 +302,9 @@ class MachineRoutes(MachineGroup):
                 data |= {"disabled": entity.disabled, "entity_id": entity.id, "entity_name": entity.name}
                 policies.update(entity.policies)
                 data |= (await subrequests.send("read", f"sys/grants/entity/id/{entity.id}")).data
-                data |= await self.machine_reports.describe(machine.alias_id, subrequests.may)
+                data |= await self.machine_reports.describe(machine.alias_id, subrequests.may, self.clock.time())
+                key = holder_key(entity.id, machine.alias_id)
+                data["certificates"] = await self.machine_certificates.names(IntactView(self.store), key, machine.name)
                 for id_ in stored["group_ids"] or ():
                     data["groups"].append((await subrequests.send("read", f"identity/group/id/{id_}")).data["name"])
             except PermissionDenied:
@@ -369,6 +390,26 @@ class MachineRoutes(MachineGroup):
             "name": machine.name,
             "wrapping_token": wrapped.token,  # the one in the code, for an agent
         }
+
+
+async def _set_certificate_names(
+    req: CoreRequest, machine: Machine, p: CertificateParams, current: Mapping[str, str]
+) -> list[str]:
+    """Return warnings. A name that stays as it is needs no permission."""
+    names = parse_names(p.certificates if "certificates" in p.given else current)
+    if p.pki_mount and not names:
+        raise InvalidRequest("pki_mount applies to the names in certificates, and this machine has none")
+    if names and machine.service_account:
+        raise InvalidRequest("only a host can get certificates, and not a service account")
+    subrequests, warnings = Subrequests(req, "identity/certificate-name/"), list[str]()
+    fields = {"machine": machine.name, "mount": machine.mount.entry.path.removesuffix("/")}
+    fields |= {"pki_mount": p.pki_mount} if p.pki_mount else {}
+    for name in names:  # first, so that a new name gets the mount of the one that it replaces
+        if p.pki_mount or name not in current:
+            warnings += (await subrequests.send("update", name, fields)).warnings
+    for name in sorted(current.keys() - names):
+        warnings += (await subrequests.send("delete", name)).warnings
+    return [*dict.fromkeys(warnings)]
 
 
 async def _visible_role_names(req: CoreRequest, mount: Mount, warnings: dict[str, None]) -> list[str]:

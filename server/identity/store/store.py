@@ -18,7 +18,8 @@
     identity/refresh-...                           OIDC refresh tokens, see refresh_grants.py
     identity/former-login...                       see former_logins.py
     identity/generation/...                        see generations.py
-    identity/machine-report/<alias id>             see machine_reports.py
+    identity/machine-certificates/<id>/<alias id>  see credentials/machine_certificates.py
+    identity/machine-report/<alias id>             see machines/reports.py
     identity/passkey...                            passkeys, see passkey_records.py
     identity/mfa/...                               login MFA, see mfa_records.py
 

@@ -142,6 +142,9 @@ auth/token/roles/ci: {allowed_policies: shop, orphan: true, token_period: 1h}
 identity/entity/name/ann: {metadata: {team: web}, policies: shop}
 identity/entity-alias:
   - {name: ann, canonical_id: "${identity/entity/name/ann.id}", mount_accessor: "${sys/auth/userpass.accessor}"}
+  - {name: ci, canonical_id: "${identity/entity/name/machine-ci.id}", mount_accessor: "${sys/auth/approle.accessor}"}
+identity/entity/name/machine-ci: {metadata: {team: web}}
+identity/certificate-name/shop.example.com: {machine: ci, pki_mount: pki}
 identity/group/name/admins: {policies: [shop], member_entity_ids: ["${identity/entity/name/ann.id}"]}
 identity/group/name/web: {type: external, policies: [shop]}
 identity/group-alias:

@@ -44,18 +44,31 @@ export function HostCard({ host }: { host: Host }): JSX.Element {
       <Table
         headers={["Project", "Status", "Secrets"]}
         emptyText="This host has no projects."
-        rows={host.projects.map(({ name, status, edited, files_only, secrets }) => [
+        rows={host.projects.map(({ name, status, edited, files_only, secrets, certificates }) => [
           verbatim(name),
           <>
             <StatusBadge status={status} />
             {files_only ? <div>The project has no command, so restart its service after a change.</div> : null}
             {edited ? <div>A file keeps edits that were made on the host.</div> : null}
           </>,
-          Object.entries(secrets).map(([path, delivery]) => (
-            <div key={path}>
-              <a href={routeHref("secrets", path)}>{verbatim(path)}</a> {describeVersion(delivery)}
-            </div>
-          )),
+          <>
+            {Object.entries(secrets).map(([path, delivery]) => (
+              <div key={path}>
+                <a href={routeHref("secrets", path)}>{verbatim(path)}</a> {describeVersion(delivery)}
+              </div>
+            ))}
+            {Object.entries(certificates ?? {}).map(([names, { expire_time: time }]) => (
+              <div key={names}>
+                Certificate for {verbatim(names.replaceAll(",", ", "))}
+                {time ? (
+                  <>
+                    {" "}
+                    (expiry: <RelativeTime time={time} />)
+                  </>
+                ) : null}
+              </div>
+            ))}
+          </>,
         ])}
       />
       {host.projects.some(({ status }) => status === "current") ? (

@@ -19,6 +19,7 @@ import { Report, reportSections } from "../identity/offboard";
 import { UntrackedNotice } from "../identity/untracked-notice";
 import { routeHref, useUnsavedChangesWarning } from "../router";
 import { verbatim } from "../translation";
+import { CertificatesCard } from "./certificates";
 import { JoinCommands, SyncCommands } from "./commands";
 import { HostCard } from "./deliveries";
 import {
@@ -89,6 +90,9 @@ export function MachinePage({ path }: { path: string }): JSX.Element {
             ) : null}
             {machine.entity_id ? (
               <GrantsCard path={`identity/entity/id/${machine.entity_id}`} onChanged={query.reload} />
+            ) : null}
+            {machine.entity_id && !machine.service_account ? (
+              <CertificatesCard machine={machine} onChanged={query.reload} />
             ) : null}
             {machine.service_account ? (
               <Card title="Connect the service account">

@@ -41,6 +41,8 @@ export interface Project {
   edited?: boolean;
   files_only?: boolean;
   secrets: Record<string, Delivery>;
+  /** By the names of each, with commas between them. */
+  certificates?: Record<string, { status: Status; expire_time: string | null }>;
   /** Only a failure has these fields. `remedy` says what `command` does on the host. */
   cause?: string;
   services?: string[];
@@ -60,6 +62,8 @@ export interface Machine extends MachineName {
   entity_id: string;
   disabled: boolean;
   grants: GrantsByPath;
+  /** The DNS names for its certificates, each with its PKI mount, which is empty if that is disabled. */
+  certificates: Record<string, string>;
   groups: string[];
   policies: string[];
   /** Whether the user may not see all of its access. */
@@ -99,6 +103,8 @@ export async function machinesOf(entities: Entity[]): Promise<Map<string, Machin
   const machines = ids.size ? ((await nullOnStatus(listMachines(), 403, 404))?.machines ?? []) : [];
   return new Map(machines.filter(({ entity_id: id }) => ids.has(id)).map((machine) => [machine.entity_id, machine]));
 }
+
+export const certificateNamePath = (name: string): string => `identity/certificate-name/${encodePath(name)}`;
 
 export const fetchMachine = ({ mount, name }: MachineName): Promise<Machine> =>
   get<Machine>(`${machinePath(name)}?${new URLSearchParams({ mount })}`);

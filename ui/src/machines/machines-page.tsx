@@ -16,11 +16,12 @@ import { verbatim } from "../translation";
 import { LastSeen, StatusBadge } from "./deliveries";
 import { listMachines, type Machine, machineHref, MACHINES_PATH } from "./machines-api";
 
-function describeAccess({ grants, policies, groups, incomplete }: Machine): string {
+function describeAccess({ grants, policies, groups, certificates, incomplete }: Machine): string {
   const items = [
     ...Object.entries(grants).map(([path, level]) => verbatim(path) + (level === "reader" ? "" : ` (${level})`)),
     ...policies.map((name) => `policy ${verbatim(name)}`),
     ...groups.map((name) => `group ${verbatim(name)}`),
+    ...Object.keys(certificates).map((name) => `certificate for ${verbatim(name)}`),
   ];
   return (items.join(", ") || "No access") + (incomplete ? " (may be incomplete)" : "");
 }

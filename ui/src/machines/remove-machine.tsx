@@ -14,9 +14,9 @@ export function RemoveMachineButton({ machine: { mount, name } }: { machine: Mac
       body={{ mount }}
     >
       <p>
-        Remove {verbatim(name)}? This deletes its AppRole or Kubernetes role, and revokes its tokens and dynamic
-        credentials. The host keeps the secrets that it has already read, so you will then see a list of those to
-        rotate.
+        Remove {verbatim(name)}? This deletes its AppRole or Kubernetes role, and revokes its tokens, certificates and
+        dynamic credentials. The host keeps the secrets that it has already read, so you will then see a list of those
+        to rotate.
       </p>
     </RemovalButton>
   );

@@ -17,6 +17,7 @@ from caveau.server.cluster.admission import create_join_token
 from caveau.server.cluster.proof import parse_token
 from caveau.server.identity.credentials import credentials
 from caveau.server.identity.credentials.credentials import KINDS, Event
+from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.repair.lost_writes import LostWrites
 from caveau.storage.repair.alarm import ALARM_FILE_NAME, Alarm
 from caveau.storage.repair.location import Location
@@ -29,6 +30,7 @@ pytestmark = pytest.mark.heavy
 
 TOTP_KEY = Totp("JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP")
 ENTITY = "identity/entity/id/"
+USER_KINDS = [kind for kind in KINDS if kind.folder != MACHINE_CERTIFICATES]  # See machines/test_certificates.py.
 EVENTS = 'path "none/*" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'
 
 
@@ -237,7 +239,7 @@ OBTAIN = {
     "Second factor: TOTP key, recovery code or passkey": User.second_factor,
     "Webhook": User.webhook,
     "ID token or identity token": User.id_token,
-    "AppRole secret ID, or a certificate without a lease": User.secret_id,
+    "AppRole secret ID, or another certificate without a lease": User.secret_id,
 }
 
 
@@ -353,8 +355,8 @@ async def server(monkeypatch, new_server):
 
 async def obtain_all(server):
     """Give each kind its own user, so that using one credential cannot affect another."""
-    users = [await User(server, f"user{number}").add() for number in range(len(KINDS))]
-    return users, {kind.name: await OBTAIN[kind.name](user) for kind, user in zip(KINDS, users, strict=True)}
+    users = [await User(server, f"user{number}").add() for number in range(len(USER_KINDS))]
+    return users, {kind.name: await OBTAIN[kind.name](user) for kind, user in zip(USER_KINDS, users, strict=True)}
 
 
 async def check(server, uses, event, *, undone):
@@ -362,7 +364,7 @@ async def check(server, uses, event, *, undone):
     actual = {name: {await works(use) for use in uses[name]} for name in uses}
     assert actual == {
         kind.name: {event not in {*kind.revoked_by, *kind.invalid_after, *(() if undone else kind.suspended_by)}}
-        for kind in KINDS
+        for kind in USER_KINDS
     }
 
 

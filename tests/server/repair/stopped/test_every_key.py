@@ -63,6 +63,7 @@ NOT_DAMAGED = {
     "sys/lockout": "ends without a revocation",
     "sys/applied": "has hashes of applied values, and grants nothing",
     "sys/certificate": "has the server's own TLS certificate, and grants nothing",
+    "identity/machine-certificates": "a revocation warns if it is damaged: see machines/test_certificates.py",
     "sys/external-keys": "has settings without an index",
 }
 ONLY_TRACE = re.compile("/sys/lease/id/ssh/|/identity/former-login/")

@@ -6,11 +6,11 @@ from contextlib import suppress
 from typing import Any
 from urllib.parse import urlsplit
 
-from ...common.text import printable
-from .. import terminal
-from ..client import Client, ClientError
-from ..errors import CommandError
-from ..invocation import Invocation
+from ..common.text import printable
+from . import terminal
+from .client import Client, ClientError
+from .errors import CommandError
+from .invocation import Invocation
 
 EXIT_INCOMPLETE = 3
 
@@ -70,6 +70,6 @@ def link_base(run: Invocation) -> str:
 
 
 def is_local(url: str) -> bool:
-    from ...framework.trials import is_loopback  # the framework is slow to import
+    from ..framework.trials import is_loopback  # the framework is slow to import
 
     return is_loopback(url) or not url.startswith("http") or urlsplit(url).hostname in ("0.0.0.0", "::")  # noqa: S104
