@@ -209,7 +209,7 @@ class Devices:
 
     async def _create_device(self, entry: Entry, options: Options) -> Device:
         """Load the plugin for the entry's type and create its device. Raises InvalidRequest for an unknown type."""
-        if plugins.find("audit", entry.type) is None:
+        if await asyncio.to_thread(plugins.find, "audit", entry.type) is None:
             raise InvalidRequest(f'unknown backend type: "{entry.type[:64]}"')
         factory: DeviceFactory = await asyncio.to_thread(plugins.load, "audit", entry.type)
         return await asyncio.to_thread(factory, options)

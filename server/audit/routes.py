@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from dataclasses import field
 from typing import Annotated
@@ -75,7 +76,7 @@ class AuditRoutes(RouteGroup):
             raise InvalidRequest(
                 "cannot enable audit device via API; use declarative, config-based audit device management instead"
             )
-        point = plugins.find("audit", p.type)
+        point = await asyncio.to_thread(plugins.find, "audit", p.type)
         pasted = _DESTINATION_OPTIONS if point and plugins.is_builtin(point) else ()  # A plugin's options are its own.
         options = {name: strip_pasted(text) if name in pasted else text for name, text in p.options.items()}
         entry = Entry(clean_path(p.path), p.type, p.description, p.local, options)

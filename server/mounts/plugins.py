@@ -34,7 +34,8 @@ def _builtin_entry_points() -> dict[tuple[str, str], EntryPoint]:
 
 
 def find(kind: str, name: str) -> EntryPoint | None:
-    """Return the entry point for a name, or None if it is not installed. Built-in ones cannot be overridden."""
+    """Return the entry point for a name, or None if it is not installed. Built-in ones cannot be overridden.
+    This blocks."""
     return _builtin_entry_points().get((GROUPS[kind], name)) or installed(kind).get(name)
 
 

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import logging
 from collections.abc import Awaitable, Callable, Iterator, Mapping
@@ -109,10 +110,11 @@ async def _enable(txn: Transaction, routing: Routing, mounts: MountTable, folder
     # The old UUID may belong to a mount from an earlier migration attempt, whose data is about to be deleted.
     entry = replace(old.to_mount_entry(), uuid=str(uuid4()))
     plugin = await catalog.find(txn, kind, old.type)
-    if not entry.registered and plugins.find(kind, old.type) is None and plugin is not None:
+    installed = await asyncio.to_thread(plugins.find, kind, old.type)
+    if not entry.registered and installed is None and plugin is not None:
         # it was built into the old server
         entry = replace(entry, registered=True, plugin_version=plugin.select_version())
-    elif (plugin if entry.registered else plugins.find(kind, old.type)) is None:
+    elif (plugin if entry.registered else installed) is None:
         return ""
     names = await txn.list(f"{folder}data/")
     old.values = {unescape(name): await txn.get(f"{folder}data/{name}") or b"" for name in names}
