@@ -11,18 +11,16 @@ import struct
 from collections.abc import Callable, Collection, Coroutine, Sequence
 from functools import partial
 from itertools import takewhile
-from operator import attrgetter
 from typing import NamedTuple
 
 from ..common.errors import StoreError
 from ..storage.raft.driver import Driver
 from ..storage.raft.interface import Configuration, Overloaded, Server
-from .experiments.run import STAGES
+from .commit_rows import to_row
 from .trace import Record
 
 _TIME = struct.Struct(">d")
 _RETRY_INTERVAL_SECONDS = 0.01
-_STAGES = attrgetter(*STAGES)
 
 
 class Writers(NamedTuple):
@@ -156,8 +154,7 @@ class Clients:
     def record_stages(self) -> None:
         """Record the stage timings of the entries committed since the last call."""
         for trace in takewhile(lambda trace: trace.index > self._recorded, reversed(self._engine.commit_traces)):
-            followers = {node: (follower.round_trip, follower.fsync) for node, follower in trace.followers.items()}
-            self._record(("stages", self._clock(), self._node, _STAGES(trace), followers))
+            self._record(("stages", self._clock(), self._node, to_row(trace)))
         if self._engine.commit_traces:
             self._recorded = self._engine.commit_traces[-1].index
 

@@ -63,7 +63,7 @@ _FLAGS = (
         "seed",
         "uint",
         "Run the experiment as a deterministic simulation with this random seed. The same seed reproduces the same "
-        "run. Requires an experiment file.",
+        "run. Requires an experiment file or -vary.",
         default=1,
     ),
     Flag(
@@ -78,6 +78,14 @@ _FLAGS = (
         "Run the experiment against complete servers of this product: caveau, etcd, openbao or vault. Without this "
         "flag, the nodes run only Caveau's Raft layer. To compare products, pass a comma-separated list such as "
         "caveau,etcd. The runs then alternate between the products. Requires an experiment file.",
+    ),
+    Flag(
+        "vary",
+        "string",
+        "Run the experiment once for each value of one setting, such as disk-delay=1ms,10ms,50ms, and print a table "
+        "of the latencies. Any setting of an experiment can vary, including rtt, writers, nodes and batching. The "
+        "experiment file is optional. Can be combined with -seed, -csv and -pictures.",
+        placeholder="setting=values",
     ),
     Flag(
         "page",
@@ -120,7 +128,7 @@ _FLAGS = (
     Flag(
         "pictures",
         "string",
-        "Write latency charts and an HTML report to this directory. Cannot be used with an experiment file.",
+        "Write latency charts and an HTML report to this directory. With an experiment file, it requires -vary.",
         placeholder="directory",
     ),
 )
@@ -147,6 +155,12 @@ def lab(run: Invocation) -> int:
         others = {flag.name for flag in _FLAGS} - {"figure16", "runs", "disk-delay", "pictures"}
         if run.args or not run.is_table or any(map(run.flags.is_set, others)):
             raise CommandError("-figure16 prints a table, and accepts only -runs, -disk-delay and -pictures.", 1)
+    elif run.flags.is_set("vary"):
+        if len(run.args) > 1:
+            raise CommandError("Only one experiment file can be specified.", 1)
+        for name in ("running", "quick", "runs", "program", "page", "compare"):
+            if run.flags.is_set(name):
+                raise CommandError(f"-{name} cannot be used with -vary.", 1)
     elif run.args and not run.flags.get_bool("compare"):
         if len(run.args) > 1:
             raise CommandError("Only one experiment file can be specified.", 1)
@@ -169,6 +183,10 @@ def lab(run: Invocation) -> int:
             from .experiment_command import run_figure16
 
             return run_figure16(run, directory)
+        if run.flags.is_set("vary"):
+            from .vary_command import run_variation
+
+            return run_variation(run, directory, _disk_and_netem, _run_cancellable)
         if run.args:
             from .experiment_command import run_experiment
 
@@ -202,7 +220,8 @@ def _study_running_server(run: Invocation, directory: Path | None) -> int:
     """Analyze the latest commits of a running server and print the results."""
     from ..cli.client import APIError
     from . import table
-    from .commit import Commit
+    from .commit import Commit, writes_of
+    from .replay import estimate_savings
     from .text_report import describe_running_server
 
     with run.on_error("Error reading recent commits"):
@@ -218,8 +237,11 @@ def _study_running_server(run: Invocation, directory: Path | None) -> int:
         raise CommandError(
             "This server has not committed any entries as the leader. Run the command against the active node."
         )
-    commits = [Commit.from_trace(trace) for trace in traces]
-    text = describe_running_server(commits)
+    if "parts" not in traces[0]:
+        raise CommandError("This server does not measure the causes of a commit's latency. Upgrade it to this release.")
+    writes = [write for trace in traces for write in writes_of(trace)]
+    commits = [Commit.from_trace(write.trace, write.latency) for write in writes]
+    text = describe_running_server(commits, estimate_savings(writes))
     page = None
     if directory:
         from .pictures import draw_running
@@ -299,6 +321,8 @@ LAB = Command(
     "    $ caveau lab -nodes=3 -rtt=2ms -disk=/var/lib\n\n"
     "Analyze the most recent commits of a running server:\n\n"
     "    $ caveau lab -running\n\n"
+    "Compare the latency for several values of one setting:\n\n"
+    "    $ caveau lab -vary=writers=100/s,1000/s,5000/s -disk-delay=5ms\n\n"
     "Run an experiment from a file that describes the cluster, its load and the failures to inject:\n\n"
     "    $ caveau lab -page=failover.html failover.txt\n\n"
     "Run the experiment as a deterministic simulation. A simulated run is much faster than a real one, so you can\n"

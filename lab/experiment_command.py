@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import platform
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Mapping
 from contextlib import AsyncExitStack
 from pathlib import Path
 from typing import Any
@@ -30,8 +30,11 @@ _MAX_RUNS = 100_000
 _DURATION_FLAGS = ("rtt", "jitter", "disk-delay")
 
 
-def parse_with_flags(run: Invocation, text: str = "", name: str = "") -> Experiment:
-    """Parse the experiment in ``text``, with the command-line flags overriding its settings. Raises CommandError."""
+def parse_with_flags(
+    run: Invocation, text: str = "", name: str = "", varied: Mapping[str, str] | None = None
+) -> Experiment:
+    """Parse the experiment in ``text``, with the command-line flags and then ``varied`` overriding its settings. Raises
+    CommandError."""
     flags = {
         setting: durations.format_go(run.flags.get_int(setting))
         for setting in _DURATION_FLAGS
@@ -40,7 +43,7 @@ def parse_with_flags(run: Invocation, text: str = "", name: str = "") -> Experim
     flags |= {setting: str(run.flags.get_int(setting)) for setting in ("nodes", "size") if run.flags.is_set(setting)}
     flags |= {setting: value for setting in ("loss", "break") if (value := run.flags.get_string(setting))}
     try:
-        parsed = parse_experiment(text, name, flags)
+        parsed = parse_experiment(text, name, flags | dict(varied or {}))
     except ExperimentErrors as errors:
         raise CommandError(str(errors), 1) from None
     for warning in parsed.warnings:
@@ -48,35 +51,37 @@ def parse_with_flags(run: Invocation, text: str = "", name: str = "") -> Experim
     return parsed
 
 
+def read_experiment(run: Invocation) -> tuple[str, str]:
+    """Return the text and the name of the file on the command line. Raises CommandError."""
+    path = Path(run.args[0])
+    try:
+        return decode_file_text(path.read_bytes()), str(path)
+    except UnicodeDecodeError:
+        raise CommandError(f"{path} {NOT_TEXT_MESSAGE}", 1) from None
+    except OSError as error:
+        raise CommandError(f"{path} cannot be read: {error}", 1) from None
+
+
 def run_experiment(run: Invocation, disk_and_netem: Callable[[Invocation], tuple[Path, bool]], wait: Await) -> int:
     """Run the experiment in the file named on the command line, print the results, and return the exit code.
 
     ``disk_and_netem`` returns the disk to measure and whether netem shapes the links.
     """
-    path = Path(run.args[0])
-    try:
-        text = decode_file_text(path.read_bytes())
-    except UnicodeDecodeError:
-        raise CommandError(f"{path} {NOT_TEXT_MESSAGE}", 1) from None
-    except OSError as error:
-        raise CommandError(f"{path} cannot be read: {error}", 1) from None
-    parsed = parse_with_flags(run, text, str(path))
+    parsed = parse_with_flags(run, *read_experiment(run))
     count, page, table = run_count(run), run.flags.get_string("page"), run.flags.get_string("csv")
     if count > 1 and page:
         raise CommandError("-page shows a single run. Omit -runs, or select one run with -seed", 1)
     simulates, programs = run.flags.is_set("seed"), _programs(run)
-    if simulates and run.flags.get_bool("netem"):
-        raise CommandError("-seed cannot be combined with -netem, because it also simulates the links", 1)
-    _check_support(parsed, programs, simulates=simulates)
+    check_support(run, parsed, programs)
     if simulates:
         setup = {"simulated": "nodes, links and disks", "seed": f"starting at {run.flags.get_int('seed')}"}
-        run_outcomes, last = _simulate(parsed, run.flags.get_int("seed"), count)
+        run_outcomes, last = simulate_runs(parsed, run.flags.get_int("seed"), count)
     else:
         setup = {
             "disk": run.flags.get_string("disk"),
             "links": "netem" if run.flags.get_bool("netem") else "TCP relays",
         } | _describe_machine()
-        by_program, last = _measure(parsed, programs or [""], disk_and_netem(run), count, wait)
+        by_program, last = measure_runs(parsed, programs or [""], disk_and_netem(run), count, wait)
         if len(programs) > 1:
             return _print_comparison(run, parsed, setup, by_program)
         (run_outcomes,) = by_program.values()
@@ -115,8 +120,13 @@ def run_count(run: Invocation) -> int:
     return count
 
 
-def _check_support(parsed: Experiment, programs: list[str], *, simulates: bool) -> None:
+def check_support(run: Invocation, parsed: Experiment, programs: list[str]) -> None:
     """Raise CommandError if the experiment needs something that the selected kind of cluster cannot do."""
+    simulates = run.flags.is_set("seed")
+    if simulates and run.flags.get_bool("netem"):
+        raise CommandError("-seed cannot be combined with -netem, because it also simulates the links", 1)
+    if programs and not parsed.batching:
+        raise CommandError("batching = off cannot be used with -program, because it needs bare Raft nodes", 1)
     if parsed.switched_off and not simulates:
         raise CommandError(
             f"{parsed.switched_off[0]} = off is unsafe, so it works only in a simulation. Add -seed=1", 1
@@ -178,7 +188,7 @@ def _print_comparison(
     return int(any(outcome.failed for run_outcomes in by_program.values() for outcome in run_outcomes))
 
 
-def _simulate(parsed: Experiment, seed: int, count: int) -> tuple[list[Outcome], Run | None]:
+def simulate_runs(parsed: Experiment, seed: int, count: int) -> tuple[list[Outcome], Run | None]:
     """Simulate ``count`` runs with consecutive seeds. Returns their outcomes, and the full run if there is only one."""
     from .simulation.world import silenced_nodes, simulate_outcomes, simulate_run
 
@@ -194,7 +204,7 @@ def _simulate(parsed: Experiment, seed: int, count: int) -> tuple[list[Outcome],
     return [Outcome.from_run(single_run, seed)], single_run
 
 
-def _measure(
+def measure_runs(
     parsed: Experiment, programs: list[str], disk_and_netem: tuple[Path, bool], count: int, wait: Await
 ) -> tuple[dict[str, list[Outcome]], Run | None]:
     """Run the experiment ``count`` times on real clusters. Returns the outcomes by product, and the last run.

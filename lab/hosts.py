@@ -73,7 +73,7 @@ def _damage_directory(directory: Path, *, erase: bool) -> None:
 
 
 def create_hosts(
-    names: Sequence[str], directory: Path, network: Network, timeouts: Sequence[float] = ()
+    names: Sequence[str], directory: Path, network: Network, timeouts: Sequence[float] = (), *, batching: bool = True
 ) -> list[ProcessHost]:
     """Create a cluster CA and a host for each node. ``directory`` is on the disk that is measured, and ``timeouts``
     are the arguments for ``Timeouts.custom``."""
@@ -96,6 +96,7 @@ def create_hosts(
                     if target != number
                 },
                 "timeouts": timeouts,
+                "batching": batching,
             },
             network.command_prefix(number),
         )

@@ -33,7 +33,7 @@ async def raft_cluster(
         work_dir,
         network,
     ):
-        node_hosts = create_hosts(names, work_dir, network, experiment.timeouts)
+        node_hosts = create_hosts(names, work_dir, network, experiment.timeouts, batching=experiment.batching)
         system = Cluster(names, node_hosts, network, experiment.joining)
         try:
             await system.start()

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from .commit import Commit
+from .commit import Commit, TracedWrite
 from .experiments.run import Run
+from .replay import Savings, estimate_savings
 
 _MAX_SAMPLES = 5000  # larger runs are sampled evenly
 
@@ -15,7 +16,7 @@ class Load:
     """The results of a steady write load. ``rate`` is commits per second, and latencies are in seconds.
 
     ``commits`` are those whose stages are known. ``shared`` is the average number of commits per log entry, and thus
-    per fsync.
+    per fsync. ``fixed_rate`` is the number of writes per second that an open-loop writer has sent, or 0.
     """
 
     writers: int
@@ -24,26 +25,35 @@ class Load:
     longest: float
     commits: list[Commit]
     shared: float = 1.0
+    fixed_rate: int = 0
+    savings: Savings = field(default_factory=Savings)
+
+    @property
+    def label(self) -> str:
+        """The value of ``writers`` in an experiment."""
+        return f"{self.fixed_rate}/s" if self.fixed_rate else str(self.writers)
 
     @classmethod
     def from_run(cls, run: Run) -> Load:
-        """Summarize the acknowledged writes of a run. Raises ValueError if there were none."""
-        acknowledged = [write for write in run.writes if write.entry]
+        """Summarize the acknowledged writes in the measured part of a run. Raises ValueError if there were none."""
+        since, end = run.experiment.measured, run.experiment.end
+        acknowledged = [write for write in run.writes if write.entry and write.ended >= since]
         traces = {(stages.node, stages.trace["index"]): stages.trace for stages in run.stages}
-        sampled = acknowledged[:: -(-len(acknowledged) // _MAX_SAMPLES) or 1]
-        latencies = [write.ended - write.began for write in sampled]
-        commits = [
-            Commit.from_trace(traces[write.node, write.entry], latency)
-            for write, latency in zip(sampled, latencies, strict=True)
+        traced = [
+            TracedWrite(write.began, write.ended - write.began, traces[write.node, write.entry])
+            for write in acknowledged
             if (write.node, write.entry) in traces
         ]
-        if not commits:
+        if not traced:
             raise ValueError("there were no commits")
+        step = -(-len(acknowledged) // _MAX_SAMPLES)
         return cls(
             run.writing[0].last - run.writing[0].first + 1,
-            len(acknowledged) / run.experiment.end,
-            latencies,
+            sum(write.ended <= end for write in acknowledged) / (end - since),
+            [write.ended - write.began for write in acknowledged[::step]],
             max(write.ended - write.began for write in acknowledged),
-            commits,
+            [Commit.from_trace(write.trace, write.latency) for write in traced[::step]],
             len(acknowledged) / len({write.entry for write in acknowledged}),
+            run.writing[0].rate,
+            estimate_savings(traced[-_MAX_SAMPLES:]),
         )

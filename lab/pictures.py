@@ -5,8 +5,9 @@
 from __future__ import annotations
 
 import html
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from dataclasses import asdict
 from io import StringIO
 from pathlib import Path
 from typing import Any
@@ -26,7 +27,13 @@ from .units import duration
 
 _INK = "#1f2328"
 _THEME = f"<style>:root{{--ink:{_INK}}}@media(prefers-color-scheme:dark){{:root{{--ink:#e6edf3}}}}</style>"
-_COLOURS = {"network": "#3b8fd1", "disk": "#e08a2e", "program": "#3fa67a", "waiting": "#9a8fb8"}
+_COLOURS = {
+    "network": "#3b8fd1",
+    "disk": "#e08a2e",
+    "program": "#3fa67a",
+    "waiting": "#9a8fb8",
+    "unexplained": "#8c959f",
+}
 _STYLE: Any = {
     "font.size": 10, "font.family": "sans-serif", "svg.fonttype": "none", "svg.hashsalt": "caveau",
     "text.color": _INK, "axes.labelcolor": _INK, "axes.edgecolor": _INK, "xtick.color": _INK, "ytick.color": _INK,
@@ -35,7 +42,8 @@ _STYLE: Any = {
 }  # fmt: skip
 _ALT = {
     "commit": "Timeline of a commit on the leader and a follower",
-    "load": "Commit latency by number of writers",
+    "load": "Commit latency by number of writers and by rate",
+    "variation": "Commit latency for each value of the setting",
     "faults": "Longest write outage for each type of failure",
     "prediction": "Measured and predicted commit latency",
 }
@@ -54,8 +62,8 @@ def draw(directory: Path, findings: Findings, text: Sequence[str]) -> Path:
     """
     commit = typical_commit(findings.loads[0].commits)
     with _figure(directory / "commit.svg", 2.6) as axes:
-        _draw_timeline(axes, commit, findings.ping, single_writer=True)
-    with _figure(directory / "load.svg", 2.8) as axes:
+        _draw_timeline(axes, commit, findings.ping)
+    with _figure(directory / "load.svg", 1.3 + 0.5 * len(findings.all_loads)) as axes:
         _draw_loads(axes, findings)
     names = ["commit", "load", "prediction"]
     if len(findings.waits) > 1:
@@ -70,8 +78,16 @@ def draw(directory: Path, findings: Findings, text: Sequence[str]) -> Path:
 def draw_running(directory: Path, commits: Sequence[Commit], text: Sequence[str]) -> Path:
     """Write the chart and the page for the latest commits of a running server. Returns the page's path."""
     with _figure(directory / "commit.svg", 2.6) as axes:
-        _draw_timeline(axes, typical_commit(commits), None, single_writer=False)
+        _draw_timeline(axes, typical_commit(commits), None)
     return _write_page(directory, text, ["commit"])
+
+
+def draw_variation(directory: Path, setting: str, rows: Sequence[Mapping[str, Any]]) -> Path:
+    """Write the chart and the page for the results of ``-vary``. Returns the page's path."""
+    with _figure(directory / "variation.svg", 1.3 + 0.5 * len(rows)) as axes:
+        bars = [(f"{row['value']}\n{row['rate']:,.0f} commits/s", row["parts"]) for row in rows]
+        _draw_breakdowns(axes, f"Commit latency by {setting}", bars)
+    return _write_page(directory, [], ["variation"])
 
 
 def _write_page(directory: Path, text: Sequence[str], names: Sequence[str]) -> Path:
@@ -104,29 +120,25 @@ def _legend(axes: Axes, names: Sequence[str]) -> None:
     )  # fmt: skip
 
 
-def _draw_timeline(axes: Axes, commit: Commit, ping: float | None, *, single_writer: bool) -> None:
+def _draw_timeline(axes: Axes, commit: Commit, ping: float | None) -> None:
     """Draw what the leader and the decisive follower do during a commit."""
-    parts = latency_breakdown(commit, ping, single_writer=single_writer)
+    parts = latency_breakdown(commit, ping)
     leader_disk = commit.write + commit.fsync
     sent = commit.latency - leader_disk - commit.quorum - commit.apply
     committed = commit.latency - commit.apply
     noticed = sent + max(leader_disk, commit.round_trip)
-    rows = {
-        "leader": [
-            ("program" if single_writer else "waiting", 0.0, sent), ("disk", sent, leader_disk),
-            ("program", noticed, commit.latency - noticed),
-        ]
-    }  # fmt: skip
+    idle = "waiting" if parts.waiting > parts.program else "program"
+    rows = {"leader": [(idle, 0.0, sent), ("disk", sent, leader_disk), (idle, noticed, commit.latency - noticed)]}
     if commit.round_trip:
-        transit = commit.round_trip - commit.follower_fsync
-        one_way = (transit if ping is None else min(transit, ping)) / 2
-        work = transit - 2 * one_way
-        rows["follower"] = [
-            ("network", sent, one_way),
-            ("program", sent + one_way, work),
-            ("disk", sent + one_way + work, commit.follower_fsync),
-            ("network", sent + one_way + work + commit.follower_fsync, one_way),
-        ]
+        transit = commit.round_trip - commit.follower_fsync - commit.follower_waiting
+        one_way = (parts.network or transit) / 2  # It is not among the parts if the leader's disk finished last.
+        rows["follower"], begins = [], sent
+        for name, length in (
+            ("network", one_way), ("waiting", commit.follower_waiting), ("program", transit - 2 * one_way),
+            ("disk", commit.follower_fsync), ("network", one_way),
+        ):  # fmt: skip
+            rows["follower"].append((name, begins, length))
+            begins += length
     for y, pieces in enumerate(rows.values()):
         for name, begins, length in pieces:
             axes.barh(y, length * 1000, left=begins * 1000, height=0.5, color=_COLOURS[name])
@@ -139,28 +151,32 @@ def _draw_timeline(axes: Axes, commit: Commit, ping: float | None, *, single_wri
     axes.set_ylim(len(rows) - 0.6, -0.7)
     axes.set_xlabel("milliseconds")
     axes.set_title(f"A commit takes {format_breakdown(commit.latency, parts)}")
-    _legend(axes, [name for name in _COLOURS if getattr(parts, name) > 0])
+    _legend(axes, list(dict.fromkeys(name for pieces in rows.values() for name, _, length in pieces if length > 0)))
 
 
 def _draw_loads(axes: Axes, findings: Findings) -> None:
-    """Draw the latency breakdown for each number of writers."""
-    for y, load in enumerate(findings.loads):
-        commit = typical_commit(load.commits)
-        parts, left = latency_breakdown(commit, findings.ping, single_writer=load.writers == 1), 0.0
+    """Draw the latency breakdown for each number of writers and each fixed rate."""
+    bars = []
+    for load in findings.all_loads:
+        writers = "fixed rate" if load.fixed_rate else f"{load.writers} writer{'s' * (load.writers > 1)}"
+        parts = latency_breakdown(typical_commit(load.commits), findings.ping)
+        bars.append((f"{writers}\n{load.fixed_rate or load.rate:,.0f} commits/s", asdict(parts)))
+    _draw_breakdowns(axes, "Commit latency under load", bars)
+
+
+def _draw_breakdowns(axes: Axes, title: str, bars: Sequence[tuple[str, Mapping[str, float]]]) -> None:
+    """Draw a stacked bar for each pair of a label and a ``LatencyBreakdown`` in map form."""
+    for y, (_, parts) in enumerate(bars):
+        left = 0.0
         for name, colour in _COLOURS.items():
-            width = getattr(parts, name) * 1000
-            axes.barh(y, width, left=left, height=0.6, color=colour)
-            left += width
-        axes.annotate(duration(commit.latency), (left, y), xytext=(5, 0), textcoords="offset points", va="center")
-    names = [
-        f"{result.writers} writer{'s' * (result.writers > 1)}\n{result.rate:,.0f} commits/s"
-        for result in findings.loads
-    ]
-    axes.set_yticks(range(len(names)), names)
+            axes.barh(y, parts[name] * 1000, left=left * 1000, height=0.6, color=colour)
+            left += parts[name]
+        axes.annotate(duration(left), (left * 1000, y), xytext=(5, 0), textcoords="offset points", va="center")
+    axes.set_yticks(range(len(bars)), [label for label, _ in bars])
     axes.invert_yaxis()
     axes.margins(x=0.1)
     axes.set_xlabel("milliseconds")
-    axes.set_title("Commit latency with concurrent writers")
+    axes.set_title(title)
     _legend(axes, list(_COLOURS))
 
 

@@ -30,6 +30,7 @@ from .node import Node
 from .parent import exit_with_parent
 from .trace import AddressMappingTransport, TraceFile, TracingTransport
 from .traced_raft import TracedDriver
+from .unbatched import node_loop_class
 
 _LENGTH_PREFIX_BYTES = 4
 _ECHO_RESPONSE = b"." * 64  # about as long as an acknowledgement
@@ -89,6 +90,7 @@ class NodeProcess(Node):
             time.monotonic,
             disk=lambda path: SlowDirectory(path, lambda: self._delay),
             timeouts=Timeouts.custom(*config["timeouts"]),
+            node_loop_class=node_loop_class(batching=config["batching"]),
         )
         super().__init__(config["node"], engine, watched, record, time.monotonic)
 

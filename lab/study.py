@@ -15,6 +15,7 @@ from .experiments.experiment import Experiment
 from .experiments.language import parse_experiment
 from .experiments.measures import MEASURES
 from .experiments.run import Run
+from .experiments.statements import MAX_WRITES_PER_SECOND
 from .laboratory import raft_cluster
 from .load import Load
 from .perform import perform
@@ -22,6 +23,8 @@ from .prediction import Baseline, predict, quantile
 from .shape import Link, Site
 
 WRITERS = (1, 8, 64)
+RATE_FACTORS = (0.5, 4.0)
+"""The fixed rates that are studied, as multiples of one writer's throughput. Commits overlap only at the second."""
 LOSS = 0.01
 """The packet loss that is studied in addition if the links have none."""
 SLOW_DISK_SECONDS = 0.02
@@ -60,7 +63,8 @@ class Findings:
 
     ``busy`` means that other processes were using the CPUs. ``ping`` is the median round trip time. ``forecasts`` are
     for the configured links and for lossy ones. ``waits`` is a writer's longest wait, by fault. ``slow`` is the load of
-    one writer while the disk of the "leader" or a "follower" is slow.
+    one writer while the disk of the "leader" or a "follower" is slow. ``fixed_rates`` are the loads of an open-loop
+    writer.
     """
 
     site: Site
@@ -70,6 +74,11 @@ class Findings:
     forecasts: list[Forecast]
     waits: dict[str, float]
     slow: dict[str, Load] = field(default_factory=dict)
+    fixed_rates: list[Load] = field(default_factory=list)
+
+    @property
+    def all_loads(self) -> list[Load]:
+        return [*self.loads, *self.fixed_rates]
 
 
 async def study(
@@ -92,6 +101,7 @@ async def study(
             single,
             *[await trials.measure_load(effort.seconds, f"writers = {writers}") for writers in WRITERS[1:]],
         ]
+        fixed_rates = [await trials.measure_load(effort.seconds, f"writers = {rate}/s") for rate in _rates(loads)]
         forecasts = [Forecast(site.link.loss, single.latencies, predict(parts))]
         waits = {_loss_label(site.link.loss): single.longest}
         if site.nodes > 1 and site.link.shaped and not site.link.loss:
@@ -112,7 +122,14 @@ async def study(
             outages = [await trials.measure_outage("leader", _ELECTION_RUN_SECONDS) for _ in range(effort.deaths)]
             waits["the leader dies"] = quantile(outages, 0.5)
     trips = [trip for follower in parts.trips for trip in follower]
-    return Findings(site, busy, quantile(trips, 0.5) if trips else 0.0, loads, forecasts, waits, slow)
+    return Findings(site, busy, quantile(trips, 0.5) if trips else 0.0, loads, forecasts, waits, slow, fixed_rates)
+
+
+def _rates(loads: list[Load]) -> list[int]:
+    """Return the fixed rates to study. They stay well below the highest measured throughput, because a saturated
+    cluster has no steady latency."""
+    limit = min(max(load.rate for load in loads) / 4, MAX_WRITES_PER_SECOND)
+    return sorted({max(round(float(f"{min(loads[0].rate * factor, limit):.2g}")), 1) for factor in RATE_FACTORS})
 
 
 def _loss_label(loss: float) -> str:

@@ -15,17 +15,27 @@ from .study import Findings
 
 Row = dict[str, str | int | float | None]
 
+_COMMIT_COLUMNS = (  # Add new ones at the end, because scripts may read them by position.
+    "latency", "network", "disk", "program", "waiting", "queue", "write", "fsync", "quorum", "apply", "round_trip",
+    "follower_fsync", "follower_waiting", "unexplained",
+)  # fmt: skip
+
 
 def study_rows(findings: Findings) -> Iterator[Row]:
     """Yield a row for each commit of a study."""
-    loads = [("", load) for load in findings.loads] + [(role, load) for role, load in findings.slow.items()]
+    loads = [("", load) for load in findings.all_loads] + list(findings.slow.items())
     for slow, load in loads:
         for commit in load.commits:
-            yield {
-                "writers": load.writers,
-                "slow_disk": slow,
-                **_row(commit, findings.ping, single_writer=load.writers == 1),
-            }
+            yield {"writers": load.writers, "slow_disk": slow, **_row(commit, findings.ping), "rate": load.fixed_rate}
+
+
+def variation_rows(rows: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
+    """Yield a row for each value of ``-vary``."""
+    for row in rows:
+        times = {"median": row["median"], "p99": row["p99"], **row["parts"]}
+        yield {"value": row["value"], "rate": round(row["rate"], 1), "per_sync": round(row["shared"], 2)} | {
+            f"{name}_ms": None if seconds is None else round(seconds * 1000, 4) for name, seconds in times.items()
+        }
 
 
 def run_rows(run: Run) -> Iterator[Row]:
@@ -58,14 +68,10 @@ def trace_rows(traces: Iterable[Mapping[str, Any]]) -> Iterator[Row]:
         yield {"index": trace["index"], "bytes": trace["size"], **_row(Commit.from_trace(trace))}
 
 
-def _row(commit: Commit, ping: float | None = None, *, single_writer: bool = False) -> Row:
+def _row(commit: Commit, ping: float | None = None) -> Row:
     """Return the columns of a commit: its latency, the components that add up to it, and its stages."""
-    times = (
-        {"latency": commit.latency}
-        | asdict(latency_breakdown(commit, ping, single_writer=single_writer))
-        | asdict(commit)
-    )
-    return {f"{name}_ms": round(seconds * 1000, 4) for name, seconds in times.items()}
+    times = asdict(commit) | asdict(latency_breakdown(commit, ping))
+    return {f"{name}_ms": round(times[name] * 1000, 4) for name in _COMMIT_COLUMNS}
 
 
 def write(path: Path, rows: Iterable[Row]) -> None:

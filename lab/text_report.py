@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
-from .commit import Commit, LatencyBreakdown, estimate_saving, latency_breakdown, typical_commit
+from .commit import Commit, LatencyBreakdown, latency_breakdown, typical_commit
 from .load import Load
 from .prediction import quantile
+from .replay import Savings
 from .study import SLOW_DISK_SECONDS, Findings, Forecast
 from .units import digits, duration
 
@@ -14,7 +16,8 @@ _COMPONENT_LABELS = {
     "network": "on the network",
     "disk": "on the disk",
     "program": "in the program",
-    "waiting": "waiting for earlier commits",
+    "waiting": "waiting for other commits",
+    "unexplained": "unexplained",
 }
 _BAR_WIDTH = 40
 _MISPREDICTION_FACTOR = 2.0
@@ -48,21 +51,20 @@ def format_breakdown(latency: float, parts: LatencyBreakdown) -> str:
 def format_bars(latency: float, parts: LatencyBreakdown) -> str:
     """Format the latency components as a bar chart."""
     components = _significant_components(latency, parts)
-    longest = components[0][1]
+    longest, width = components[0][1], max(8, *(len(name) for name, _, _ in components))
     return "\n".join(
-        f"    {name:8} {'█' * max(round(share / longest * _BAR_WIDTH), 1)} {ms} ms" for name, share, ms in components
+        f"    {name:{width}} {'█' * max(round(share / longest * _BAR_WIDTH), 1)} {ms} ms"
+        for name, share, ms in components
     )
 
 
-def format_advice(commit: Commit, ping: float | None) -> str:
+def format_advice(commit: Commit, savings: Savings) -> str:
     """Describe how much time a disk or a network that is twice as fast would save."""
-    disk, network = estimate_saving(commit, ping, disk=0.5), estimate_saving(commit, ping, network=0.5)
     if not commit.round_trip:
-        return f"A disk that is twice as fast would save {duration(disk)}."
-    qualifier = " at most" * (ping is None)  # without a ping, the round trip includes the followers' processing time
+        return f"A disk that is twice as fast would save {duration(savings.disk)}."
     return (
-        f"Disks that are twice as fast would save {duration(disk)}, and a network that is twice as fast "
-        f"would save {duration(network)}{qualifier}."
+        f"Disks that are twice as fast would save {duration(savings.disk)}, and a network that is twice as fast "
+        f"would save {duration(savings.network)}."
     )
 
 
@@ -70,13 +72,15 @@ def describe(findings: Findings) -> list[str]:
     """Return the report on the findings as paragraphs and charts, the most important first."""
     alone, *_, many = findings.loads
     commit = typical_commit(alone.commits)
-    parts = latency_breakdown(commit, findings.ping, single_writer=True)
+    parts = latency_breakdown(commit, findings.ping)
     paragraphs = [
         f"A commit takes {format_breakdown(commit.latency, parts)}.",
         format_bars(commit.latency, parts),
-        format_advice(commit, findings.ping),
+        format_advice(commit, alone.savings),
     ]
-    paragraphs += [describe_concurrency(many, findings.ping), format_load_table(findings.loads)]
+    paragraphs += [describe_concurrency(many, findings.ping), format_load_table(findings.all_loads)]
+    if findings.fixed_rates:
+        paragraphs.append(describe_fixed_rate(findings.fixed_rates[-1], findings.ping))
     if findings.slow:
         follower, leader = (
             duration(typical_commit(findings.slow[role].commits).latency) for role in ("follower", "leader")
@@ -108,15 +112,35 @@ def describe_concurrency(load: Load, ping: float) -> str:
     )
 
 
+def describe_fixed_rate(load: Load, ping: float) -> str:
+    commit = typical_commit(load.commits)
+    parts = format_breakdown(commit.latency, latency_breakdown(commit, ping))
+    return (
+        "Writers that wait for their responses fall into step, which hides queueing. At a fixed rate of "
+        f"{load.fixed_rate:,} per second, a commit takes {parts}."
+    )
+
+
 def format_load_table(loads: Sequence[Load]) -> str:
-    """Format throughput and latency by number of writers. ``per sync`` is the number of commits that share one
+    """Format throughput and latency by number of writers or rate. ``per sync`` is the number of commits that share one
     fsync.
     """
     rows = [f"    {'writers':>7}{'commits/s':>12}{'per sync':>11}{'time':>10}{'p99':>10}"]
     for load in loads:
         time, late = duration(typical_commit(load.commits).latency), duration(quantile(load.latencies, 0.99))
-        rows.append(f"    {load.writers:>7}{load.rate:>12,.0f}{load.shared:>11.1f}{time:>10}{late:>10}")
+        rows.append(f"    {load.label:>7}{load.rate:>12,.0f}{load.shared:>11.1f}{time:>10}{late:>10}")
     return "\n".join(rows)
+
+
+def format_variation_table(setting: str, rows: Sequence[Mapping[str, Any]]) -> str:
+    """Format the results of ``-vary``. A latency is None if the writes that determine it never succeeded."""
+    lines = [[setting, "commits/s", "per sync", "median", "p99", *_COMPONENT_LABELS]]
+    for row in rows:
+        times = row["median"], row["p99"], *(row["parts"][name] for name in _COMPONENT_LABELS)
+        durations = ("never" if seconds is None else duration(seconds) for seconds in times)
+        lines.append([row["value"], f"{row['rate']:,.0f}", f"{row['shared']:.1f}", *durations])
+    widths = [max(map(len, column)) + 2 for column in zip(*lines, strict=True)]
+    return "\n".join("  " + "".join(map(str.rjust, line, widths)) for line in lines)
 
 
 def describe_forecast(forecast: Forecast) -> str:
@@ -137,7 +161,7 @@ def describe_forecast(forecast: Forecast) -> str:
     return text
 
 
-def describe_running_server(commits: Sequence[Commit]) -> list[str]:
+def describe_running_server(commits: Sequence[Commit], savings: Savings) -> list[str]:
     """Return the report on the latest commits of a running server."""
     commit = typical_commit(commits)
     parts = latency_breakdown(commit)
@@ -145,7 +169,7 @@ def describe_running_server(commits: Sequence[Commit]) -> list[str]:
     return [
         f"A commit takes {format_breakdown(commit.latency, parts)}.",
         format_bars(commit.latency, parts),
-        format_advice(commit, None),
+        format_advice(commit, savings),
         f"These results cover the last {len(commits)} commits. The p99 latency was {duration(p99)}."
-        + " The network time includes processing time on the followers." * bool(commit.round_trip),
+        + " The network time includes the time until a busy node reads a message." * bool(commit.round_trip),
     ]

@@ -28,9 +28,10 @@ from itertools import takewhile
 from operator import attrgetter
 from typing import Any
 
+from ..commit_rows import from_row
 from .client_history import check_reads, check_writes
 from .history import assemble_states, check_leader_completeness, leader_changes
-from .run import STAGES, Decision, Delivery, LeaderChange, Message, NodeState, Read, Run, Stages, View, Violation, Write
+from .run import Decision, Delivery, LeaderChange, Message, NodeState, Read, Run, Stages, View, Violation, Write
 
 CONTEXT_ROWS = ("state", "view", "synced", "opened", "sent", "received")
 """The kinds of rows from before the experiment that are needed to interpret the later ones."""
@@ -59,10 +60,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
                 read = read._replace(began=read.began - began, ended=read.ended - began, found=read.found - began)
                 run.reads.append(read)
             case "stages":
-                at, node, times, followers = fields
-                trips = {name: {"round_trip": trip, "fsync": fsync} for name, (trip, fsync) in followers.items()}
-                trace = dict(zip(STAGES, times, strict=True)) | {"followers": trips}
-                run.stages.append(Stages(at - began, node, trace))
+                at, node, row = fields
+                run.stages.append(Stages(at - began, node, from_row(row)))
             case "turn" if fields[0] - began < end:
                 run.leader_changes.append(LeaderChange(fields[0] - began, *fields[1:]))
             case "state":

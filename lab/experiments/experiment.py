@@ -126,13 +126,15 @@ class Experiment:
     """The name from ``VARIANTS`` of the rule that is broken, if any."""
     stresses: frozenset[str] = frozenset()
     """Names from ``STRESSES``."""
+    batching: bool = True
+    """Whether writes may share an entry and an fsync."""
 
     @property
     def can_check_progress(self) -> bool:
         """Progress is promised only with the default rules, timeouts and clocks. Its bounds do not allow for the
         other statements here."""
         unbounded = self.keywords & {"clock-rate", "stall", "corrupt-state", "demote"}
-        return not (self.switched_off or any(self.timeouts) or self.stresses or unbounded)
+        return not (self.switched_off or any(self.timeouts) or self.stresses or unbounded) and self.batching
 
     @property
     def timeouts(self) -> tuple[float, float, float]:

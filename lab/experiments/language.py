@@ -135,14 +135,15 @@ class _Reader:
             warnings=tuple(self._warnings),
             joining=self._joining,
             triggers=tuple(self._triggers),
-            switched_off=tuple(name for name, is_on in self._switches.items() if not is_on),
+            switched_off=tuple(name for name, is_on in self._switches.items() if not is_on and name in SWITCHES),
+            batching=self._switches.get("batching", True),
             expects_progress=self._expects_progress,
             variant=self._variant,
             stresses=frozenset(self._stresses),
         )
         if experiment.expects_progress and not experiment.can_check_progress:
             self._errors.append(
-                "expect progress: it requires the default rules, timeouts and clocks, "
+                "expect progress: it requires the default rules, timeouts, clocks and batching, "
                 "and no stress, stall, corrupt-state or demote"
             )
         for expectation in experiment.expectations:
@@ -191,7 +192,7 @@ class _Reader:
             self._variant = "" if value.lower() == "none" else _parse_choice("variant", value, VARIANTS)
         elif keyword == "stress":
             self._stresses.update(_parse_choice("stress", name.strip(), STRESSES) for name in value.split(","))
-        elif keyword in SWITCHES:
+        elif keyword in (*SWITCHES, "batching"):
             if value.lower() not in ("on", "off"):
                 raise StatementError(f"{keyword} must be on or off")
             self._switches[keyword] = value.lower() == "on"

@@ -36,8 +36,8 @@ def _measured_part(run: Run) -> Run:
     if not since:
         return run
     writing, reading = (
-        [_starting_at(period, since) for period in periods if period.until > since]
-        for periods in (run.writing, run.reading)
+        [part for period in periods if period.until > since for part in _starting_at(period, since, requests)]
+        for periods, requests in ((run.writing, run.writes), (run.reading, run.reads))
     )
     return replace(
         run,
@@ -49,10 +49,19 @@ def _measured_part(run: Run) -> Run:
     )
 
 
-def _starting_at(period: Period, since: float) -> Period:
-    """Return the part of a period from ``since`` on. For an open-loop writer, it starts with the next due write."""
+def _starting_at(period: Period, since: float, requests: Sequence[Write] | Sequence[Read]) -> list[Period]:
+    """Return the part of a period from ``since`` on. An open-loop writer's starts with its next due write, and a
+    pausing client's at the end of its pause."""
     skipped = max(since - period.since, 0.0)
-    return period._replace(since=period.since + (ceil(skipped * period.rate) / period.rate if period.rate else skipped))
+    if period.rate:
+        return [period._replace(since=period.since + ceil(skipped * period.rate) / period.rate)]
+    pause_ends = {
+        request.client: request.ended + period.pause for request in requests if request.entry and request.ended < since
+    }
+    return [
+        period._replace(first=client, last=client, since=max(period.since + skipped, pause_ends.get(client, 0.0)))
+        for client in range(period.first, period.last + 1)
+    ]
 
 
 class Wait(NamedTuple):

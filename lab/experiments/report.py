@@ -29,6 +29,8 @@ def settings(experiment: Experiment, setup: Mapping[str, str]) -> dict[str, str]
     """Return all settings of a run as text, including the defaults."""
     timeouts = Timeouts.custom(*experiment.timeouts)
     values = {"nodes": " ".join(experiment.members)} | dict.fromkeys(experiment.switched_off, "off")
+    if not experiment.batching:
+        values["batching"] = "off"
     for statement in experiment.settings:
         name, _, value = statement.text.partition("=")
         values[name.strip()] = value.strip()

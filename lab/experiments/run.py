@@ -42,10 +42,6 @@ class Read(NamedTuple):
     found: float
 
 
-STAGES = ("index", "size", "queue", "write", "fsync", "quorum", "apply", "total")
-"""Fields of ``CommitTrace``."""
-
-
 class Stages(NamedTuple):
     """The stage timings of a log entry on its leader, as the fields of ``CommitTrace``. ``at`` is a time after the last
     stage.

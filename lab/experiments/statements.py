@@ -14,7 +14,7 @@ from .vocabulary import ACTIONS, CONDITIONS, DECLARATIONS, LINK_ACTIONS, SWITCHE
 
 MAX_NODES = 9
 _MAX_CLIENTS = 1000
-_MAX_WRITES_PER_SECOND = 5000
+MAX_WRITES_PER_SECOND = 5000
 _MAX_WRITE_BYTES = 512 << 10
 _MAX_RTT_SECONDS = 1.0
 _MAX_DISK_DELAY_SECONDS = 60.0
@@ -251,8 +251,8 @@ def _parse_clients(keyword: str, text: str, nodes: Group) -> tuple[Clients, ...]
         )
     if sum(group.count for group in groups) > _MAX_CLIENTS:
         raise StatementError(f"at most {_MAX_CLIENTS} {keyword} are allowed")
-    if sum(group.rate for group in groups) > _MAX_WRITES_PER_SECOND:
-        raise StatementError(f"at most {_MAX_WRITES_PER_SECOND} writes per second are allowed")
+    if sum(group.rate for group in groups) > MAX_WRITES_PER_SECOND:
+        raise StatementError(f"at most {MAX_WRITES_PER_SECOND} writes per second are allowed")
     return tuple(groups)
 
 

@@ -20,6 +20,8 @@ DECLARATIONS = {
         "time. A range does not grow. The leader lease is 5/8 of the minimum",
         "election = 800ms", "election = 150ms to 300ms"),
     "heartbeat": Keyword("The leader's heartbeat interval", "heartbeat = 100ms"),
+    "batching": Keyword(
+        "With `off`, each write gets its own entry, and no node syncs two entries together", "batching = off"),
     "break": Keyword("[Break one rule](break-raft.md) on all nodes. Requires `-seed`", "break = unsaved-vote"),
     "stress": Keyword("Make [rare situations](#stress-settings) common. Requires `-seed`", "stress = short-log"),
     "measure": Keyword("Measure only from this time on", "at 2s: measure"),

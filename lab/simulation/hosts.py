@@ -21,6 +21,7 @@ from ..cluster import CORRUPT_BYTES
 from ..node import Node
 from ..trace import TracingTransport
 from ..traced_raft import TracedDriver, TracedRaft
+from ..unbatched import node_loop_class
 from .disk import SimulatedDisk
 from .loop import Process, timer_rate
 from .machine import State
@@ -125,6 +126,7 @@ class SimulatedHost:
         stresses: Collection[str] = (),
         *,
         may_lose_power: bool = False,
+        batching: bool = True,
     ) -> None:
         self.has_new_disk_damage = False
         """Whether ``damage_disk`` was called since the node last opened its log."""
@@ -132,7 +134,7 @@ class SimulatedHost:
         self._is_erratic, self._may_lose_power = "erratic-disks" in stresses, may_lose_power
         has_short_log = "short-log" in stresses
         self._segment_bytes = 4096 if has_short_log else 1 << 20
-        self._raft_class = raft_class
+        self._raft_class, self._node_loop_class = raft_class, node_loop_class(batching=batching)
         self._name, self._names, self._wires, self._rng, self._timeouts = name, names, wires, rng, timeouts
         self._disk = TimedDisk(rng)
         self.stored = StoredLog()
@@ -181,6 +183,7 @@ class SimulatedHost:
             random=self._rng.random,
             timeouts=self._timeouts(),
             storage=self.storage,
+            node_loop_class=self._node_loop_class,
         )
         return Node(self._name, self.engine, watched, record, clock)
 

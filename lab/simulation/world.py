@@ -79,7 +79,15 @@ async def _perform(experiment: Experiment, seed: int) -> Run:
     may_lose_power = "power-cut" in experiment.keywords
     for name in names:
         hosts[name] = SimulatedHost(
-            name, names, wires, rng, timeouts[name], raft_class, stresses, may_lose_power=may_lose_power
+            name,
+            names,
+            wires,
+            rng,
+            timeouts[name],
+            raft_class,
+            stresses,
+            may_lose_power=may_lose_power,
+            batching=experiment.batching,
         )
     cluster = Cluster(names, list(hosts.values()), wires, experiment.joining)
     faults = SimulatedFaults(hosts, wires, invariants)

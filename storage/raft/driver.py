@@ -71,15 +71,16 @@ class Driver:
         timeouts: Timeouts | None = None,
         storage: NodeStorage | None = None,
         create_raft: Callable[..., Raft] = Raft,
+        node_loop_class: type[NodeLoop] = NodeLoop,
     ) -> None:
         """Without a ``transport``, the node has no peers. ``multiplier`` scales all timeouts; raises ValueError unless
-        it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``
-        and ``create_raft``, and simulations also ``storage``."""
+        it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``,
+        ``create_raft`` and ``node_loop_class``, and simulations also ``storage``."""
         self._node_id = node_id
         self._path = path
         self._transport = transport or NullTransport()
         self._timeouts = timeouts or Timeouts(multiplier)
-        self._create_raft = create_raft
+        self._create_raft, self._node_loop_class = create_raft, node_loop_class
         self._clock = clock
         self._random = random or SystemRandom().random
         self._events = EventDispatcher(self._transport, node_id)
@@ -119,7 +120,7 @@ class Driver:
 
     def _create_node_loop(self, log: RaftLog) -> NodeLoop:
         """Create the ``NodeLoop`` for a recovered log."""
-        node_loop = NodeLoop(
+        node_loop = self._node_loop_class(
             self._node_id,
             log,
             self._storage,

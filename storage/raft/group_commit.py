@@ -10,13 +10,12 @@ from functools import partial
 from ...common.errors import StoreError
 from ...framework.concurrency.tasks import SharedFuture
 from ...framework.storage import Batch
+from .consensus.commit_timing import CommitTiming
 from .consensus.proposals import Proposal
 from .consensus.raft import Raft
 from .interface import Overloaded
 from .log import commands
 
-_MAX_GROUP_BYTES = 4 << 20
-"""A group accepts no more batches once its values reach this size."""
 _MAX_UNCOMMITTED_BATCHES = 10_000
 _MAX_UNCOMMITTED_BYTES = 64 << 20
 
@@ -24,17 +23,20 @@ _MAX_UNCOMMITTED_BYTES = 64 << 20
 class _Group:
     """Batches that are merged into one entry. Later rows replace earlier ones."""
 
-    __slots__ = ("committed", "count", "queued_at", "rows", "size")
+    __slots__ = ("committed", "count", "last_queued_at", "queued_at", "rows", "size")
 
     def __init__(self, queued_at: float) -> None:
         self.rows: dict[str, bytes | None] = {}
         self.count = self.size = 0
-        self.queued_at = queued_at
+        self.queued_at = self.last_queued_at = queued_at
         self.committed = SharedFuture[int](loop=asyncio.get_running_loop())
 
 
 class GroupCommit:
     """Queues batches until the next cycle, and limits how many may be uncommitted."""
+
+    max_group_bytes = 4 << 20
+    """A group accepts no more batches once its values reach this size."""
 
     def __init__(self, clock: Callable[[], float]) -> None:
         self._clock = clock
@@ -57,10 +59,11 @@ class GroupCommit:
 
     def add(self, batch: Batch) -> asyncio.Future[int]:
         """Queue a batch. The future gets the index of its entry once that is committed and applied."""
-        groups = self._groups
-        if not groups or groups[-1].size >= _MAX_GROUP_BYTES:
-            groups.append(_Group(self._clock()))
+        groups, now = self._groups, self._clock()
+        if not groups or groups[-1].size >= self.max_group_bytes:
+            groups.append(_Group(now))
         group = groups[-1]
+        group.last_queued_at = now
         group.rows.update(batch)
         size = sum(map(len, filter(None, batch.values())))
         group.size += size
@@ -72,14 +75,18 @@ class GroupCommit:
     def propose_to(self, raft: Raft) -> None:
         """Propose each queued group as one entry. If one cannot be encoded, it and all later groups fail."""
         while self._groups:
-            group = self._groups.popleft()
-            try:
-                command = commands.encode_batch(group.rows)
-            except (StoreError, ValueError, MemoryError) as error:
-                self._groups.appendleft(group)
-                self.fail_queued(StoreError(str(error) or "out of memory"))  # later groups may depend on it
-                return
-            raft.propose(Proposal(command, partial(self._complete_group, group), group.queued_at, group.rows))
+            self.propose_next_to(raft)
+
+    def propose_next_to(self, raft: Raft) -> None:
+        group = self._groups[0]
+        try:
+            command = commands.encode_batch(group.rows)
+        except (StoreError, ValueError, MemoryError) as error:
+            self.fail_queued(StoreError(str(error) or "out of memory"))  # later groups may depend on it
+            return
+        self._groups.popleft()
+        timing = CommitTiming(group.queued_at, group.count, group.last_queued_at)
+        raft.propose(Proposal(command, partial(self._complete_group, group), timing, group.rows))
 
     def fail_queued(self, error: StoreError) -> None:
         """Fail all groups that have not been proposed yet."""

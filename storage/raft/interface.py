@@ -127,6 +127,16 @@ class Status:
         return self.previous_configuration or self.configuration
 
 
+@record_class(slots=True)
+class CommitParts:
+    """The measured causes of a commit's latency, in seconds. What they leave of the latency is unexplained."""
+
+    network: float = 0.0
+    disk: float = 0.0  # the entry's own write and sync
+    program: float = 0.0
+    waiting: float = 0.0  # behind other entries, on the leader or on the follower
+
+
 @record_class(frozen=True, slots=True)
 class CommitTrace:
     """The durations of the stages of one commit on the leader, in seconds."""
@@ -136,18 +146,30 @@ class CommitTrace:
     queue: float  # from proposing the first batch of the group until the entry is in the log
     write: float  # passing it to the file system
     fsync: float
-    quorum: float  # how much longer it takes until a quorum has it on disk
+    quorum: float  # how much longer it takes until the leader commits it
     apply: float
     total: float
-    followers: dict[str, FollowerTrace] = field(default_factory=dict)
+    followers: dict[str, FollowerTrace] = field(default_factory=dict)  # the latest response of each connected member
+    parts: CommitParts = field(default_factory=CommitParts)
+    queue_waiting: float = 0.0  # the part of ``queue`` in which the leader was busy with an earlier entry
+    quorum_follower: FollowerTrace | None = None  # the last acknowledgement of this entry that the quorum needed
+    quorum_size: int = 1
+    last_fsync: float = 0.0  # the leader's latest, of this entry or an earlier one
+    queued_at: float = 0.0  # on the leader's monotonic clock
+    writes: int = 1  # the number of batches in the entry
+    spread: float = 0.0  # from the first batch to the last
 
 
 @record_class(frozen=True, slots=True)
 class FollowerTrace:
-    """The time in seconds from an AppendEntries to its response, and the part of it spent in ``fsync``."""
+    """The time in seconds from an AppendEntries to its response, and what the follower reports about it (see
+    ``AppendEntriesResponse``)."""
 
     round_trip: float
     fsync: float
+    waiting: float | None = None
+    busy: float | None = None
+    voter: bool = True
 
 
 class NotLeader(StoreError):

@@ -172,7 +172,7 @@ class NodeLoop:
         if not isinstance(message, SAFE_DURING_CYCLE):
             if isinstance(message, AppendEntries) and self._keepalive.disk_is_stalled:
                 raft.step(sender, AppendEntriesDelayed(message))
-            self._call_next_cycle(partial(raft.step, sender, message))
+            self._call_next_cycle(partial(self._step_queued, sender, message, self._clock()))
             return
         requires_cycle = raft.step(sender, message)
         is_awaited_response = isinstance(message, AppendEntriesResponse) and not self._can_commit.done()
@@ -180,6 +180,11 @@ class NodeLoop:
             self._can_commit.set_result(None)
         if requires_cycle:
             self.wake()
+
+    def _step_queued(self, sender: str, message: Message, received_at: float) -> None:
+        self.raft.outbox.request_received_at = received_at
+        self.raft.step(sender, message)
+        self.raft.outbox.request_received_at = None
 
     def on_connection_change(self, peer: str, connected: bool) -> None:
         """Queue the event for the next cycle, in order with the messages."""
@@ -193,9 +198,7 @@ class NodeLoop:
         if not (self._inbox or self._group_commit or raft.has_work):
             await self._sleep_until(raft.next_deadline())
         self._wakeup.clear()
-        while self._inbox:
-            self._inbox.popleft()()
-        self._group_commit.propose_to(raft)
+        self._handle_input()
         raft.begin_cycle()
         tasks = raft.take_blocking_tasks()
         if tasks:
@@ -208,6 +211,12 @@ class NodeLoop:
         if updates:
             await self._apply(updates)
         raft.finish_cycle(updates)
+
+    def _handle_input(self) -> None:
+        """Handle all queued messages and writes, so that they share one fsync."""
+        while self._inbox:
+            self._inbox.popleft()()
+        self._group_commit.propose_to(self.raft)
 
     async def _sleep_until(self, deadline: float) -> None:
         """Sleep until ``deadline`` or a call of ``wake``. If the deadline has passed, just yield."""

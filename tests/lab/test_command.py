@@ -8,17 +8,22 @@ import os
 import signal
 import subprocess
 import sys
+from dataclasses import asdict
 
 import pytest
 from caveau.cli.main import main
+from caveau.storage.raft.interface import CommitParts, CommitTrace, FollowerTrace
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.heavy
 
-TIMES = {"queue": 0.0001, "write": 0.0, "fsync": 0.001, "quorum": 0.004, "apply": 0.0, "total": 0.0051}
-COMMIT = TIMES | {"index": 1, "size": 300, "followers": {"b": {"round_trip": 0.005, "fsync": 0.001}}}
+FOLLOWER = FollowerTrace(0.005, 0.001, 0.0, 0.001)
+PARTS = CommitParts(network=0.004, disk=0.001, waiting=0.0001)
+COMMIT = asdict(
+    CommitTrace(1, 300, 0.0001, 0.0, 0.001, 0.004, 0.0, 0.0051, {"b": FOLLOWER}, PARTS, 0.0001, FOLLOWER, 2)
+)
 
 
 @pytest.mark.slow
@@ -28,7 +33,7 @@ def test_a_running_cluster(capsys, tmp_path):
     output = capsys.readouterr().out
     assert code == 0
     assert output.startswith("A commit takes 5.1 ms: 4.0 on the network, 1.0 on the disk, 0.1 waiting")
-    assert "a network that is twice as fast would save 2.0 ms at most." in output
+    assert "a network that is twice as fast would save 2.0 ms." in output
     assert "the last 3 commits" in output
     assert "A commit takes" in (tmp_path / "commit.svg").read_text()
     assert stub.requests[0].path == "/v1/sys/storage/raft/commits"
@@ -57,6 +62,13 @@ def test_a_standby_has_no_commit_traces(capsys):
     with serving(StubResponse(200, {"data": {"commits": []}})) as stub:
         assert main(["lab", "-running", f"-address={stub.address}"]) == 2
     assert "Run the command against the active node" in capsys.readouterr().err
+
+
+def test_a_server_that_measures_no_causes(capsys):
+    old = {name: value for name, value in COMMIT.items() if name != "parts"}
+    with serving(StubResponse(200, {"data": {"commits": [old]}})) as stub:
+        assert main(["lab", "-running", f"-address={stub.address}"]) == 2
+    assert "Upgrade it" in capsys.readouterr().err
 
 
 def test_a_server_without_a_cluster(capsys):

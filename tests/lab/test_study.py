@@ -20,7 +20,7 @@ async def test_three_nodes_behind_links(tmp_path):
     )
     alone = findings.loads[0]
     assert min(alone.latencies) >= 0.02
-    parts = latency_breakdown(typical_commit(alone.commits), findings.ping, single_writer=True)
+    parts = latency_breakdown(typical_commit(alone.commits), findings.ping)
     assert parts.network + parts.disk >= 0.03  # a busy machine blurs the boundary between them
     assert min(parts.network, parts.disk) >= 0.008
     assert [forecast.loss for forecast in findings.forecasts] == [0.0, 0.01]
@@ -31,6 +31,8 @@ async def test_three_nodes_behind_links(tmp_path):
     assert findings.waits["the leader dies"] > 0.1  # the minimum time that followers wait
     assert set(findings.slow) == {"follower", "leader"}
     assert findings.loads[-1].shared > 8 > findings.loads[0].shared
+    assert findings.fixed_rates
+    assert {row["rate"] for row in study_rows(findings)} == {0, *(load.fixed_rate for load in findings.fixed_rates)}
     rows = list(study_rows(findings))
     assert {(row["writers"], row["slow_disk"]) for row in rows} == {
         (1, ""), (8, ""), (64, ""), (1, "leader"), (1, "follower"),

@@ -8,25 +8,30 @@ from xml.etree import ElementTree
 import pytest
 from caveau.lab.commit import Commit
 from caveau.lab.load import Load
+from caveau.lab.replay import Savings
 from caveau.lab.shape import Site
 from caveau.lab.study import Findings, Forecast
 from caveau.lab.text_report import describe
 
 pytestmark = pytest.mark.heavy
 
-COMMIT = Commit(0.0051, 0.0001, 0.0, 0.0009, 0.0041, 0.0, 0.0049, 0.0009)
-LOADS = [Load(writers, 200.0 * writers, [0.0051], 0.009, [COMMIT], writers / 2) for writers in (1, 64)]
+COMMIT = Commit(0.0051, 0.0001, 0.0, 0.0009, 0.0041, 0.0, 0.0049, 0.0009, 0.0, 0.004, 0.0009, 0.0002)
+LOADS = [
+    Load(writers, 200.0 * writers, [0.0051], 0.009, [COMMIT], writers / 2, 0, Savings(0.00045, 0.002))
+    for writers in (1, 64)
+]
 SLOW = {"leader": replace(COMMIT, latency=0.0254), "follower": COMMIT}
 LOSSY = Forecast(0.01, [0.005] * 97 + [0.2] * 3, [0.005] * 100)
 FINDINGS = Findings(
     Site(), False, 0.004, LOADS, [Forecast(0.0, [0.0051], [0.0049]), LOSSY],
     {"no failure": 0.009, "a follower dies": 0.012, "the leader dies": 0.64},
     {whose: Load(1, 100.0, [commit.latency], 0.03, [commit]) for whose, commit in SLOW.items()},
+    [Load(1, 799.0, [0.0091], 0.02, [replace(COMMIT, latency=0.0091, waiting=0.003)], 2.0, 800)],
 )  # fmt: skip
 
 
 def test_the_summary_comes_first():
-    first, picture, advice, crowd, loads, slow, faults, *_ = describe(FINDINGS)
+    first, picture, advice, crowd, loads, fixed, slow, faults, *_ = describe(FINDINGS)
     assert first == "A commit takes 5.1 ms: 4.0 on the network, 0.9 on the disk, 0.2 in the program."
     assert [line.split()[0] for line in picture.splitlines()] == ["network", "disk", "program"]
     assert (
@@ -34,7 +39,9 @@ def test_the_summary_comes_first():
         == "Disks that are twice as fast would save 0.45 ms, and a network that is twice as fast would save 2.0 ms."
     )
     assert crowd.startswith("64 concurrent writers achieve 12,800 commits per second.")
-    assert loads.splitlines()[-1].split() == ["64", "12,800", "32.0", "5.1", "ms", "5.1", "ms"]
+    assert loads.splitlines()[-2].split() == ["64", "12,800", "32.0", "5.1", "ms", "5.1", "ms"]
+    assert loads.splitlines()[-1].split() == ["800/s", "799", "2.0", "9.1", "ms", "9.1", "ms"]
+    assert "9.1 ms: 4.0 on the network, 3.0 waiting for other commits, 1.0 unexplained, 0.9 on the disk" in fixed
     assert slow == (
         "With 20 ms of extra disk latency on one follower, a commit takes 5.1 ms. With the same delay on "
         "the leader, it takes 25 ms."

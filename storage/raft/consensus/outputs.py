@@ -30,14 +30,18 @@ class Outbox:
     """Holds messages back until the log is durable. Figure 2 requires a node to update its term, vote and log on stable
     storage before it responds."""
 
-    def __init__(self, log: RaftLog, send: Callable[[str, Message], None]) -> None:
+    def __init__(self, log: RaftLog, send: Callable[[str, Message], None], clock: Callable[[], float]) -> None:
         self.send_now = send
         """Passes a message directly to the transport. Only for messages that do not depend on unsynced state."""
         self.explain = reasons.discard
         """Gets the reason for a decision, with the peer and the message that it concerns. An observer replaces it."""
         self.last_fsync_seconds = 0.0
+        self.request_received_at: float | None = None
+        """When the message arrived that is being handled, if that was before this cycle."""
+        self.cycle_finished_at = 0.0
         self._log = log
-        self._held: list[tuple[str, Message]] = []
+        self._clock = clock
+        self._held: list[tuple[str, Message, float]] = []
 
     def __bool__(self) -> bool:
         """Return whether any message is waiting for the disk."""
@@ -45,15 +49,19 @@ class Outbox:
 
     def send_after_sync(self, peer: str, message: Message) -> None:
         """Queue a message until everything in the log is durable."""
-        self._held.append((peer, message))
+        received_at = self._clock() if self.request_received_at is None else self.request_received_at
+        if isinstance(message, AppendEntriesResponse):
+            message = replace(message, waiting_seconds=max(self.cycle_finished_at - received_at, 0.0))
+        self._held.append((peer, message, received_at))
 
     def release(self) -> None:
         """Send the queued messages, now that the log is durable. Each AppendEntriesResponse gets the duration of the
-        fsync that it has waited for."""
+        fsync that it has waited for, and the time since its request arrived."""
         self._log.must_sync_before_sending = False
         held, self._held = self._held, []
-        for peer, message in held:
+        for peer, message, received_at in held:
             if isinstance(message, AppendEntriesResponse):
-                self.send_now(peer, replace(message, fsync_seconds=self.last_fsync_seconds))
+                busy_seconds = self._clock() - received_at
+                self.send_now(peer, replace(message, fsync_seconds=self.last_fsync_seconds, busy_seconds=busy_seconds))
             else:
                 self.send_now(peer, message)

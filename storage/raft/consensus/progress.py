@@ -12,6 +12,7 @@ from enum import StrEnum
 from math import inf
 
 from ....common.records import record_class
+from ..interface import FollowerTrace
 
 _MAX_INFLIGHT_BYTES = 4 << 20
 """No request follows once this much is unacknowledged. An entry of any size can therefore be sent."""
@@ -52,9 +53,8 @@ class Progress:
 
     read_round: int = 0  # the latest round of heartbeats that it has acknowledged
     lease_expiry: float = 0.0  # it votes for no other node until then
-    round_trip_seconds: float | None = None  # including its fsync
+    last_response: FollowerTrace | None = None
     min_round_trip_seconds: float = inf  # the latency of the link, without the time in its queues
-    fsync_seconds: float = 0.0
     sampled_at: float = 0.0  # when a round trip was last passed to the timeouts
 
     def reset(self, state: FollowerState, next_index: int, now: float) -> None:

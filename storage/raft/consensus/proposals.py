@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Iterable
-from dataclasses import replace
+from dataclasses import field, replace
 
 from ....common.errors import OutcomeUnknown
 from ....common.records import record_class
@@ -13,8 +13,11 @@ from ..interface import CommitTrace, FollowerTrace, MembershipRefused, NotLeader
 from ..log import commands
 from ..log.raft_log import RaftLog
 from ..log.wal import Entry
+from ..transport.messages import AppendEntriesResponse
+from .commit_timing import CommitTiming
 from .election import Election
 from .membership import ConfigurationChange
+from .outputs import Outbox
 from .replication import Replication
 
 _MAX_COMMIT_TRACES = 512
@@ -27,45 +30,31 @@ class Proposal:
     command: bytes
     callback: Callable[[int, Exception | None], None]
     """Called once: with the entry's index and None, or with 0 and the error."""
-    queued_at: float = 0.0
+    timing: CommitTiming = field(default_factory=CommitTiming)
     rows: Batch | None = None
     """The decoded ``command``, if it is a batch."""
     change: ConfigurationChange | None = None
     """If set, ``command`` is computed from it when the proposal is appended."""
     term: int = 0
     """The only term in which it may be appended, or 0 for any. Afterwards, the term of its entry."""
-    appended_at: float = 0.0
-    write_seconds: float = 0.0
-    fsync_seconds: float = 0.0  # stays 0 if the followers commit it before the leader's own fsync completes
-    committed_at: float = 0.0
-
-    def trace(self, index: int, applied_at: float, followers: dict[str, FollowerTrace]) -> CommitTrace:
-        """Break the latency of this proposal's commit down into its stages."""
-        return CommitTrace(
-            index=index,
-            size=len(self.command),
-            queue=self.appended_at - self.queued_at,
-            write=self.write_seconds,
-            fsync=self.fsync_seconds,
-            quorum=max(self.committed_at - self.appended_at - self.write_seconds - self.fsync_seconds, 0.0),
-            apply=applied_at - self.committed_at,
-            total=applied_at - self.queued_at,
-            followers=followers,
-        )
 
 
 class Proposals:
     """One node's proposals. They are *queued* until the leader appends them, and then *pending* until applied."""
 
-    def __init__(self, log: RaftLog, election: Election, replication: Replication, clock: Callable[[], float]) -> None:
+    def __init__(
+        self, log: RaftLog, election: Election, replication: Replication, outbox: Outbox, clock: Callable[[], float]
+    ) -> None:
         self.traces: deque[CommitTrace] = deque(maxlen=_MAX_COMMIT_TRACES)
         self._log = log
         self._election = election
         self._replication = replication
+        self._outbox = outbox
         self._clock = clock
         self._queue: deque[Proposal] = deque()
         self._pending: dict[int, Proposal] = {}  # by index, in ascending order
-        self._unflushed: list[Proposal] = []
+        self._unflushed: list[CommitTiming] = []
+        self._last_appended_at = 0.0
 
     def __len__(self) -> int:
         """Return the number of queued and pending proposals."""
@@ -73,7 +62,7 @@ class Proposals:
 
     def enqueue(self, proposal: Proposal) -> None:
         """Queue a proposal, and record the current time unless it has been waiting elsewhere."""
-        proposal.queued_at = proposal.queued_at or self._clock()
+        proposal.timing.queued_at = proposal.timing.queued_at or self._clock()
         self._queue.append(proposal)
 
     @property
@@ -96,9 +85,12 @@ class Proposals:
         if proposal.term not in (0, term):
             proposal.callback(0, NotLeader(self._election.leader))
             return False
-        proposal.term, proposal.appended_at = term, self._clock()
+        proposal.term, timing = term, proposal.timing
+        timing.appended_at = self._last_appended_at = self._clock()
+        timing.previous_cycle_finished_at = self._outbox.cycle_finished_at
+        timing.is_behind_flush = self._log.flush_in_progress
         self._pending[self._replication.append(proposal.command)] = proposal
-        self._unflushed.append(proposal)
+        self._unflushed.append(timing)
         return True
 
     def _prepare_configuration_change(self, proposal: Proposal, change: ConfigurationChange) -> bool:
@@ -129,10 +121,21 @@ class Proposals:
 
     def record_flush(self) -> None:
         """Record the durations of the last flush in the proposals that were appended before it."""
-        flush = self._log.wal.last_flush
-        for proposal in self._unflushed:
-            proposal.write_seconds, proposal.fsync_seconds = flush.write_seconds, flush.sync_seconds
+        flush, now = self._log.wal.last_flush, self._clock()
+        for timing in self._unflushed:
+            timing.durable_at, timing.write_seconds, timing.fsync_seconds = now, flush.write_seconds, flush.sync_seconds
         self._unflushed.clear()
+
+    def handle_append_entries_response(self, peer: str, response: AppendEntriesResponse) -> None:
+        """Pass a response to ``Replication``, and record it in the proposals that a voter acknowledges with it."""
+        replication = self._replication
+        previous_match_index = replication.match_index(peer)
+        replication.handle_append_entries_response(peer, response)
+        progress = replication.progress.get(peer)
+        if progress is not None and progress.voter and progress.last_response is not None:
+            for index in range(max(previous_match_index, replication.commit_index) + 1, progress.match_index + 1):
+                if proposal := self._pending.get(index):
+                    proposal.timing.acknowledgements.append((progress.last_contact, progress.last_response))
 
     def mark_committed(self, entries: Iterable[Entry]) -> dict[int, Batch]:
         """Record the commit time of this node's proposals among ``entries``. Returns their rows by index, which saves
@@ -141,7 +144,10 @@ class Proposals:
         for entry in entries:
             proposal = self._pending.get(entry.index)
             if proposal is not None:
-                proposal.committed_at = now
+                timing = proposal.timing
+                timing.committed_at, timing.quorum_size = now, (len(self._election.other_voters) + 1) // 2 + 1
+                if entry.index < self._log.last_index:
+                    timing.later_entry_appended_at = self._last_appended_at
                 if proposal.rows is not None and proposal.command is entry.command:
                     rows_by_index[entry.index] = proposal.rows
         return rows_by_index
@@ -156,11 +162,11 @@ class Proposals:
     def complete(self, applied: Iterable[tuple[int, Proposal]]) -> None:
         """Report success for applied proposals and record their traces. No other leader can have replaced their
         entries, because ``Raft`` calls ``fail_pending`` as soon as a leadership ends."""
-        now = self._clock()
+        now, last_fsync = self._clock(), self._log.wal.last_flush.sync_seconds
         followers: dict[str, FollowerTrace] | None = None
         for index, proposal in applied:
             followers = followers or self._replication.follower_traces()
-            self.traces.append(proposal.trace(index, now, followers))
+            self.traces.append(proposal.timing.trace(index, len(proposal.command), now, last_fsync, followers))
             proposal.callback(index, None)
 
     def reject_queued(self) -> None:

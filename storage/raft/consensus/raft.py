@@ -111,7 +111,7 @@ class Raft:
         self._listener = listener
         self._tasks = tasks = DiskTasks(run_in_background, run_copy or run_in_background)
         self._adapter = adapter = PySyncObjAdapter(node_id, log)
-        self.outbox = outbox = Outbox(log, send)
+        self.outbox = outbox = Outbox(log, send, clock)
         self.damage = damage = Damage(log, outbox, clock)
         self.election = election = self.election_class(
             node_id, log, adapter, damage, outbox, timeouts, clock, random, self._on_elected
@@ -120,7 +120,7 @@ class Raft:
         self.replication = replication = self.replication_class(
             node_id, log, adapter, election, outbox, stalls, timeouts, can_send, clock
         )
-        self.proposals = Proposals(log, election, replication, clock)
+        self.proposals = Proposals(log, election, replication, outbox, clock)
         self.reads = Reads(log, election, replication, outbox, clock, random)
         self.leadership_transfer = LeadershipTransfer(log, election, replication, damage, outbox, timeouts, clock)
         self._snapshot_sender = SnapshotSender(log, state_machine, election, replication, damage, outbox, tasks, clock)
@@ -152,7 +152,7 @@ class Raft:
             messages.RequestVote: election.handle_request_vote,
             messages.RequestVoteResponse: election.handle_request_vote_response,
             messages.AppendEntries: self._handle_append_entries,
-            messages.AppendEntriesResponse: replication.handle_append_entries_response,
+            messages.AppendEntriesResponse: self.proposals.handle_append_entries_response,
             messages.InstallSnapshot: self._snapshot_receiver.handle_install_snapshot,
             messages.InstallSnapshotResponse: self._snapshot_sender.handle_install_snapshot_response,
             messages.StaleTermResponse: lambda sender, response: None,  # it contains nothing but its term
@@ -366,6 +366,7 @@ class Raft:
         self.replication.schedule_commit_broadcast()
         self._compaction.start_if_due()
         self.damage.send_reports(self.replication.connected, is_querying=self.recovery.is_querying)
+        self.outbox.cycle_finished_at = self.clock()
 
     @property
     def has_work(self) -> bool:

@@ -268,11 +268,13 @@ class Replication:
             return
         now = progress.last_contact = self._clock()
         sent_at = abs(response.sent_at)
-        progress.round_trip_seconds, progress.fsync_seconds = now - sent_at, response.fsync_seconds
+        progress.last_response = FollowerTrace(
+            now - sent_at, response.fsync_seconds, response.waiting_seconds, response.busy_seconds, progress.voter
+        )
         progress.min_round_trip_seconds = min(progress.min_round_trip_seconds, now - sent_at)
         if sent_at >= progress.sampled_at:  # one sample per round trip, or one pause would count many times
             progress.sampled_at = now
-            self._timeouts.record_round_trip(peer, progress.round_trip_seconds)
+            self._timeouts.record_round_trip(peer, now - sent_at)
         progress.read_round = max(progress.read_round, response.read_round)
         if not self._lease_revoked:
             # The follower started its lease when the request arrived, which is certainly not before it was sent.
@@ -316,11 +318,11 @@ class Replication:
         return self.progress[peer].match_index if peer in self.progress else 0
 
     def follower_traces(self) -> dict[str, FollowerTrace]:
-        """Return the latest round trip and fsync duration of each member that has responded."""
+        """Return the timings of the latest response of each connected member."""
         return {
-            peer: FollowerTrace(progress.round_trip_seconds, progress.fsync_seconds)
+            peer: progress.last_response
             for peer, progress in self.progress.items()
-            if progress.round_trip_seconds is not None
+            if progress.last_response is not None and peer in self.connected
         }
 
     # The leader: its lease
@@ -422,6 +424,8 @@ class Replication:
             read_round=request.read_round,
             sent_at=request.sent_at,
             fsync_seconds=self._outbox.last_fsync_seconds,
+            waiting_seconds=0.0,
+            busy_seconds=0.0,
         )
         self._outbox.send_now(leader, response)
 

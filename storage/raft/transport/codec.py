@@ -6,7 +6,8 @@ version may add fields and message types. Older nodes ignore them, so the cluste
 
 from __future__ import annotations
 
-from typing import Any, get_origin, get_type_hints
+from types import UnionType
+from typing import Any, get_args, get_origin, get_type_hints
 
 import msgpack
 
@@ -21,6 +22,11 @@ class MalformedMessage(ValueError):
     """The bytes are not a valid message. The connection on which they arrived must be closed."""
 
 
+def _accepted_types(annotation: Any) -> tuple[type, ...]:
+    """A field that accepts None is optional, because an earlier release does not send it."""
+    return get_args(annotation) if isinstance(annotation, UnionType) else (get_origin(annotation) or annotation,)
+
+
 class _WireFormat:
     """The wire format of one message class."""
 
@@ -30,7 +36,7 @@ class _WireFormat:
         self.wire_type = wire_type
         self._wire_names = tuple(wire_names.items())
         self._fields = [
-            (wire_names[attribute], get_origin(annotation) or annotation)
+            (wire_names[attribute], _accepted_types(annotation))
             for attribute, annotation in get_type_hints(message_class).items()
         ]
 
@@ -42,12 +48,12 @@ class _WireFormat:
         return wire_map
 
     def from_map(self, wire_map: dict[str, Any]) -> Frame:
-        """Build the message, ignoring unknown keys. Raises MalformedMessage if a field is missing, has another type or
-        is a negative integer."""
+        """Build the message, ignoring unknown keys. Raises MalformedMessage if a required field is missing, or a field
+        has another type or is a negative integer."""
         values: list[Any] = []
-        for wire_name, field_type in self._fields:
+        for wire_name, accepted_types in self._fields:
             value: Any = wire_map.get(wire_name)
-            if type(value) is not field_type or (field_type is int and value < 0):
+            if (field_type := type(value)) not in accepted_types or (field_type is int and value < 0):
                 raise MalformedMessage(f"invalid field {wire_name} in {self.wire_type}")
             values.append(_decode_entries(value) if field_type is list else value)
         return self.message_class(*values)
@@ -84,6 +90,8 @@ _FORMATS = (
         read_round="seq",
         sent_at="sent",
         fsync_seconds="fsync",
+        waiting_seconds="waiting",
+        busy_seconds="busy",
     ),
     _WireFormat(messages.MatchIndexCheck, "confirmed", term="term", match_index="index"),
     _WireFormat(

@@ -101,3 +101,10 @@ def test_a_new_leader_commits_although_a_round_trip_exceeds_the_initial_timeout(
     assert measured(run, "elections") == 1
     assert measured(run, "writes") >= 3
     assert run.violations == []
+
+
+@pytest.mark.parametrize(("fault", "longest"), [("", 0.0), ("at 1900ms for 400ms: pause all", 0.3)])
+def test_a_pause_of_a_writer_at_the_start_of_measurement_is_no_stall(fault, longest):
+    text = f"writers = 1 every 1s\nreaders = 1 every 1s\n{fault}\nat 1200ms: measure\nat 2800ms: end"
+    run = simulate_run(parse_experiment(text), 1)
+    assert [MEASURES[name].evaluate(run) for name in ("wait", "read-wait")] == pytest.approx([longest] * 2, abs=0.03)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import pytest
 from caveau.common.errors import OutcomeUnknown, StoreError
+from caveau.storage.raft.consensus.commit_timing import CommitTiming
 from caveau.storage.raft.consensus.proposals import Proposal
-from caveau.storage.raft.interface import NotLeader
+from caveau.storage.raft.interface import CommitParts, FollowerTrace, NotLeader
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.log.wal import Entry
 
@@ -94,3 +95,20 @@ def test_a_restore_invalidates_every_cached_key():
     node.receive_append(Entry(commands.RESTORE, 2, 1), prev=1, prev_term=0, term=1, commit=2)
     node.run_cycle()
     assert node.listener.events[-1] == ("applied", 2, None)
+
+
+@pytest.mark.parametrize(
+    ("follower", "parts"),
+    [
+        (FollowerTrace(10.0, 3.0, 2.0, 6.0), CommitParts(network=4.0, disk=3.0, program=1.0, waiting=2.0)),
+        (FollowerTrace(10.0, 3.0), CommitParts(disk=3.0)),  # from 0.10.0, so the rest is unexplained
+        (FollowerTrace(10.0, 700.0, 0.0, 1.0), CommitParts(network=9.0, disk=1.0)),  # the entry was resent
+    ],
+)
+def test_only_what_the_decisive_follower_has_measured_is_explained(follower, parts):
+    slower = FollowerTrace(20.0, 19.0, 0.0, 19.0)
+    timing = CommitTiming(
+        durable_at=1.0, acknowledgements=[(10.0, follower), (20.0, slower)], quorum_size=2, committed_at=10.0
+    )
+    trace = timing.trace(1, 1, 10.0, 0.0, {})
+    assert (trace.parts, trace.quorum_follower) == (parts, follower)

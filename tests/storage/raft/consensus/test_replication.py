@@ -338,7 +338,7 @@ def test_a_response_repeats_the_round_and_the_time_of_its_request(prev):
     node.receive_append(prev=prev, prev_term=1, term=2, leader="c")
     ((receiver, response),) = node.run_cycle()
     assert receiver == node.raft.leader.id == "c"
-    assert replace(response, fsync_seconds=0.0) == AppendEntriesResponse(
+    assert replace(response, fsync_seconds=0.0, waiting_seconds=None, busy_seconds=None) == AppendEntriesResponse(
         term=2, success=prev == 5, next_index=6, conflict=False, read_round=1, sent_at=1.0
     )
 
@@ -406,7 +406,7 @@ def test_a_follower_that_waits_for_its_disk_sends_keepalives():
     node.step("b", delayed_heartbeat(term=2))
     assert node.sent == []
     node.step("b", append)
-    response = AppendEntriesResponse(1, True, 1, False, 7, 2.0, node.raft.outbox.last_fsync_seconds)
+    response = AppendEntriesResponse(1, True, 1, False, 7, 2.0, node.raft.outbox.last_fsync_seconds, 0.0, 0.0)
     assert node.run_cycle() == [("b", response)]
     node.step("c", RequestVote(term=2, last_log_term=1, last_log_index=5, leadership_transfer=False))
     assert message_types(node.advance_time(1)) == set()

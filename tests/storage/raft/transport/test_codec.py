@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 from contextlib import suppress
+from dataclasses import replace
 from typing import get_args
 
 import msgpack
@@ -26,10 +27,11 @@ WIRE_FORMATS = [
     (APPEND_ENTRIES, APPEND_ON_WIRE),
     (
         messages.AppendEntriesResponse(
-            term=3, success=True, next_index=9, conflict=False, read_round=1, sent_at=1.5, fsync_seconds=0.25
+            term=3, success=True, next_index=9, conflict=False, read_round=1, sent_at=1.5, fsync_seconds=0.25,
+            waiting_seconds=0.125, busy_seconds=0.5,
         ),
         {"type": "next_node_idx", "next_node_idx": 9, "reset": False, "success": True, "term": 3, "seq": 1, "sent": 1.5,
-         "fsync": 0.25},
+         "fsync": 0.25, "waiting": 0.125, "busy": 0.5},
     ),
     (
         messages.RequestVote(term=3, last_log_index=8, last_log_term=2, leadership_transfer=True),
@@ -77,6 +79,8 @@ WIRE_FORMATS = [
          "log_incomplete": False, "members": b"c", "previous_members": b"p"},
     ),
 ]  # fmt: skip
+ADDED_FIELDS = {"waiting", "busy"}
+"""0.10.0 does not send these."""
 EVERY_MESSAGE = pytest.mark.parametrize(
     ("message", "on_wire"), WIRE_FORMATS, ids=[type(message).__name__ for message, _ in WIRE_FORMATS]
 )
@@ -97,7 +101,8 @@ def test_the_wire_format_does_not_change(message, on_wire):
 def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
     for field in on_wire:
         without_field = {key: value for key, value in on_wire.items() if key != field}
-        for malformed in (without_field, on_wire | {field: -1}, on_wire | {field: {}}):
+        omissions = [] if field in ADDED_FIELDS else [without_field]
+        for malformed in (*omissions, on_wire | {field: -1}, on_wire | {field: {}}):
             with pytest.raises(MalformedMessage):
                 decode(msgpack.packb(malformed))
 
@@ -120,6 +125,12 @@ def test_a_missing_or_mistyped_field_is_rejected(message, on_wire):
 def test_an_invalid_append_entries_is_rejected(change, reason):
     with pytest.raises(MalformedMessage, match=reason):
         decode(msgpack.packb(APPEND_ON_WIRE | change))
+
+
+def test_the_response_of_a_follower_of_the_previous_release_is_accepted():
+    message, on_wire = WIRE_FORMATS[1]
+    old = {field: value for field, value in on_wire.items() if field not in ADDED_FIELDS}
+    assert decode(msgpack.packb(old)) == replace(message, waiting_seconds=None, busy_seconds=None)
 
 
 def test_fields_and_message_types_of_later_versions_are_ignored():
