@@ -48,7 +48,10 @@ def caveau(caveau_server: Server) -> Iterator[Server]:
 
 @pytest.fixture(autouse=True)
 def _caveau_first(request: pytest.FixtureRequest) -> None:
-    """Reset the server before the test's other fixtures run, because they may prepare it through ``caveau_server``."""
+    """Reset the server before the test's other fixtures run, because they may prepare it through ``caveau_server``.
+    Likewise start a cluster, because they may replace the file system, as pyfakefs does."""
+    if "caveau_cluster" in request.fixturenames and "fs" in request.fixturenames:
+        request.getfixturevalue("caveau_cluster")
     if "caveau" in request.fixturenames and "caveau_server" in request.fixturenames:
         request.getfixturevalue("caveau")
 

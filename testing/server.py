@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import fcntl
 import http.client
 import json
 import os
@@ -98,7 +99,8 @@ class Server:
         """
         self._command = find_command(command)
         # An anonymous file, so that nothing is left behind if the test run is killed.
-        self._log = tempfile.TemporaryFile()  # noqa: SIM115  # until ``close``
+        self._log = tempfile.TemporaryFile(buffering=0)  # noqa: SIM115  # until ``close``
+        fcntl.fcntl(self._log, fcntl.F_SETFL, os.O_APPEND)  # The server shares the offset that ``log`` moves.
         with tempfile.TemporaryDirectory(prefix="caveau-test-") as directory:
             cluster_file = Path(directory, "cluster.json")
             command_line = [
@@ -137,7 +139,7 @@ class Server:
     def _check_control_api(self) -> None:
         """Stop the server and raise RuntimeError if it lacks the newest control endpoint that this package uses."""
         try:
-            self._send("GET", "sys/dev/fail")
+            self.clear_requests()
         except _ErrorResponse as error:
             if error.status == 404:  # flags such as -dev-skip-init cause other errors, and the server is still useful
                 self.close()
@@ -188,14 +190,13 @@ class Server:
         session = requests.Session()
         session.trust_env = False
         session.verify = self._ca_file or True
-        return hvac.Client(self.address, token=self.token, session=session)
+        return hvac.Client(self.address, token=self.token, session=session, verify=session.verify)
 
     @property
     def log(self) -> str:
         """The server's log output so far."""
-        descriptor = self._log.fileno()
-        # pread leaves the offset alone, because the server is still writing
-        return os.pread(descriptor, os.fstat(descriptor).st_size, 0).decode(errors="replace")
+        self._log.seek(0)  # The functions of ``os`` would fail under pyfakefs.
+        return self._log.read().decode(errors="replace")
 
     @property
     def requests(self) -> list[str]:
@@ -210,6 +211,10 @@ class Server:
         """The latest requests since the last reset, with their details. Those of ``seed`` are omitted."""
         entries = self._send("GET", "sys/dev/received")["received"]
         return [ReceivedRequest(*(entry[name] for name in ReceivedRequest._fields)) for entry in entries]
+
+    def clear_requests(self) -> None:
+        """Empty ``requests`` and ``received``, for example after a test's set-up."""
+        self._send("DELETE", "sys/dev/requests")
 
     def write(self, path: str, data: Mapping[str, Any] | list[dict[str, Any]]) -> Any:
         """Send a POST request with the root token, and return the JSON response. Raises RuntimeError for an error
@@ -235,7 +240,7 @@ class Server:
         """Send an API request with ``self.token`` and return the decoded body. Raises RuntimeError for 4xx and 5xx.
 
         The server does not compare a request that the fixture has composed with what Vault accepts. It injects no fault
-        into those of ``seed``.
+        into one with ``is_seed``, which prepares a test.
         """
         headers = {"X-Vault-Token": self.token} | ({"X-Caveau-Composed": "true"} if is_composed else {})
         if is_seed:
@@ -298,7 +303,7 @@ class Server:
 
     def seal(self) -> None:
         """Seal the server. It returns 503 for every request until ``unseal`` or ``reset``."""
-        self.write("sys/seal", {})
+        self._send("POST", "sys/seal", {}, is_seed=True)
 
     def unseal(self) -> None:
         """Unseal the server, or all nodes of a cluster. Unlike ``reset``, this keeps all data and tokens."""
@@ -361,8 +366,8 @@ class Server:
 
     def expired_token(self) -> str:
         """Return a token that is no longer valid."""
-        token: str = self.write("auth/token/create", {})["auth"]["client_token"]
-        self.write("auth/token/revoke", {"token": token})
+        token: str = self._send("POST", "auth/token/create", {}, is_seed=True)["auth"]["client_token"]
+        self._send("POST", "auth/token/revoke", {"token": token}, is_seed=True)
         return token
 
     def advance(self, seconds: float | str | timedelta) -> None:
@@ -374,13 +379,15 @@ class Server:
 
     @contextlib.contextmanager
     def failing(
-        self, status: int = 503, path: str = "*", times: int | None = None, *,
+        self, status: int | Sequence[int] = 503, path: str = "*", times: int | None = None, *,
         method: str | Sequence[str] | None = None, body: Any = None, headers: Mapping[str, str | int] | None = None,
     ) -> Iterator[None]:  # fmt: skip
         """Make requests fail with ``status``, or only the first ``times`` of them. ``path`` is the path of a secret as
         for ``seed``, or an API path below ``/v1/``, and ``*`` stands for any text. ``method`` selects one HTTP method
         or several, and POST also matches PUT. ``body`` is sent as JSON, unless it is a string. If no request has
-        matched at the end of the block, an ``UnusedFaultWarning`` is issued."""
+        matched at the end of the block, an ``UnusedFaultWarning`` is issued.
+
+        With a list as ``status``, each request gets the next one, and those after the last succeed."""
         response = {"status": status, "body": body, "headers": None if headers is None else dict(headers)}
         with self._inject_fault({**response, "path": path, "method": method, "times": times}):
             yield
@@ -420,9 +427,11 @@ class Server:
             self._fault_depth -= 1
             faults = self._send("GET", "sys/dev/fail")["faults"]  # empty if the test has reset the server
             self.write("sys/dev/fail", outer)
-            if faults and not faults[-1]["triggered"]:
+            expected = len(fault["status"]) if isinstance(fault.get("status"), (list, tuple)) else 1
+            if faults and (triggered := faults[-1]["triggered"]) < expected:
                 recent = ", ".join(self.requests[-_REPORTED_REQUESTS:]) or "none"
-                message = f"no request triggered the fault for {fault['path']!r}. The latest requests were: {recent}"
+                count = f"only {triggered} of {expected} requests" if triggered else "no request"
+                message = f"{count} triggered the fault for {fault['path']!r}. The latest requests were: {recent}"
                 _warn(message, UnusedFaultWarning, stacklevel=6)  # above two generators and their wrappers
 
 

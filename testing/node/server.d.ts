@@ -29,7 +29,7 @@ export class Server {
   readonly addresses: string[];
   /** A root token. */
   readonly token: string;
-  /** `VAULT_ADDR` and `VAULT_TOKEN`, for a subprocess that the test starts. */
+  /** `VAULT_ADDR` and `VAULT_TOKEN`, and with `-dev-tls` also `VAULT_CACERT`, for a subprocess that the test starts. */
   environment: Record<string, string>;
   /** What the server has logged. */
   readonly log: string;
@@ -46,13 +46,15 @@ export class Server {
   requests(): Promise<string[]>;
   /** The latest requests since the last reset, with their details. Those of `seed` are omitted. */
   received(): Promise<ReceivedRequest[]>;
+  /** Empty `requests` and `received`, for example after a test's set-up. */
+  clearRequests(): Promise<void>;
 
   /**
    * While `work` runs, fail requests for `path` with `status`, at most `times` times. `path` is the path of a secret as
    * for `seed`, or an API path, and `*` is a wildcard. If no request matches, an `UnusedFaultWarning` is emitted.
-   * `body` is sent as JSON, unless it is a string.
+   * `body` is sent as JSON, unless it is a string. With a list as `status`, each request gets the next one.
    */
-  failing<T>(fault: Selection & { status?: number; body?: unknown; headers?: Record<string, string | number> }, work: Work<T>): Promise<T>;
+  failing<T>(fault: Selection & { status?: number | number[]; body?: unknown; headers?: Record<string, string | number> }, work: Work<T>): Promise<T>;
   /** While `work` runs, delay the responses for `path` by `seconds`, at most `times` times. */
   slow<T>(fault: Selection & { seconds: number | string }, work: Work<T>): Promise<T>;
   /** While `work` runs, close the connection instead of responding. With `processed`, the request takes effect first. */

@@ -1,37 +1,52 @@
-// A dev server for tests, usable with any test framework. server.d.ts documents its methods.
+// A dev server for tests, usable with any test framework. server.d.ts documents its methods. This is a CommonJS module,
+// because Jest loads no other without an experimental flag.
 
-import { spawn } from "node:child_process";
-import { once } from "node:events";
-import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { setTimeout } from "node:timers/promises";
+const { spawn } = require("node:child_process");
+const { once } = require("node:events");
+const { existsSync, mkdtempSync, readFileSync, rmSync } = require("node:fs");
+const http = require("node:http");
+const https = require("node:https");
+const { tmpdir } = require("node:os");
+const { join } = require("node:path");
+const { setTimeout } = require("node:timers/promises");
+const { command } = require("./environment.js");
 
+// The server does not compare a request that the fixture has composed with what Vault accepts.
+const COMPOSED = { "X-Caveau-Composed": "true" };
+const EXEMPT_FROM_FAULTS = { ...COMPOSED, "X-Caveau-Seed": "true" };
+const MAX_REDIRECTS = 5;
 const WARNING_NAME = "VaultWouldRejectWarning";
 
-export class Server {
+class Server {
   #process;
+  #ca;
   #faults = 0;
   log = "";
 
   static async start(...flags) {
     const server = new Server();
+    await server.launch(flags);
+    return server;
+  }
+
+  // For a fixture that must export the object before it can wait.
+  async launch(flags) {
     const directory = mkdtempSync(join(tmpdir(), "caveau-"));
     try {
-      await server.#start(join(directory, "server.json"), flags);
+      await this.#start(join(directory, "server.json"), flags);
     } finally {
       rmSync(directory, { recursive: true });
     }
-    return server;
   }
 
   async #start(file, flags) {
     const defaultFlags = ["-dev-control", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token", `-dev-cluster-json=${file}`];
     const env = { CAVEAU_TRY_SETTINGS: "none", ...process.env }; // tests save made-up hosts
-    const child = (this.#process = spawn("caveau", ["server", "-dev", ...defaultFlags, ...flags], { env }));
+    const [name, ...words] = command();
+    const child = (this.#process = spawn(name, [...words, "server", "-dev", ...defaultFlags, ...flags], { env }));
     let startError = "";
     child.on("error", (error) => {
-      startError = error.code === "ENOENT" ? "the program caveau is not in the PATH: install it first" : error.message;
+      startError = error.code === "ENOENT" ? `the program ${name} is not in the PATH: install Caveau, or set CAVEAU_COMMAND` : error.message;
     });
     child.on("close", () => (startError ||= `the server did not start:\n${this.log}`));
     for (const output of [child.stdout, child.stderr]) output.on("data", (text) => (this.log += text));
@@ -39,11 +54,15 @@ export class Server {
       if (startError) throw new Error(startError);
       await setTimeout(5);
     }
-    const { nodes, root_token } = JSON.parse(readFileSync(file));
+    const { nodes, root_token, ca_cert_path } = JSON.parse(readFileSync(file));
     this.address = nodes[0].api_address;
     this.addresses = nodes.map((node) => node.api_address);
     this.token = root_token;
     this.environment = { VAULT_ADDR: this.address, VAULT_TOKEN: this.token };
+    if (ca_cert_path) {
+      this.environment.VAULT_CACERT = ca_cert_path;
+      this.#ca = readFileSync(ca_cert_path);
+    }
     // Do not keep the test process alive. The server exits with it, because its stdin is closed.
     for (const item of [child, child.stdin, child.stdout, child.stderr]) item.unref();
   }
@@ -58,21 +77,30 @@ export class Server {
     return this.#send(method, path, body, {});
   }
 
-  // The server does not compare a request that the fixture has composed with what Vault accepts.
-  async #send(method, path, body, headers = { "X-Caveau-Composed": "true" }) {
-    const response = await fetch(`${this.address}/v1/${path}`, {
+  // Node's fetch cannot be given a CA, and tests often mock it.
+  async #send(method, path, body, headers = COMPOSED, url = `${this.address}/v1/${path}`, redirects = 0) {
+    const content = JSON.stringify(body) ?? "";
+    const options = {
       method,
-      body: JSON.stringify(body),
-      headers: { "X-Vault-Token": this.token, ...headers },
+      headers: { "X-Vault-Token": this.token, "Content-Length": Buffer.byteLength(content), ...headers },
+      ca: this.#ca,
+      agent: false,
+    };
+    const request = (url.startsWith("https:") ? https : http).request(url, options);
+    const [response] = await once(request.end(content), "response").catch((cause) => {
+      throw new Error(`${path}: fetch failed: ${cause.message}`, { cause });
     });
-    const text = await response.text();
-    if (!response.ok) throw new Error(`${path}: ${response.status} ${text}`);
+    let text = "";
+    for await (const piece of response.setEncoding("utf8")) text += piece;
+    if (response.statusCode === 307 && response.headers.location && redirects < MAX_REDIRECTS) {
+      return this.#send(method, path, body, headers, new URL(response.headers.location, url).href, redirects + 1);
+    }
+    if (response.statusCode >= 300) throw new Error(`${path}: ${response.statusCode} ${text}`);
     return text ? JSON.parse(text) : null;
   }
 
   async seed(secrets) {
-    // The server injects no fault into these requests.
-    const send = (method, path, body) => this.#send(method, path, body, { "X-Caveau-Composed": "true", "X-Caveau-Seed": "true" });
+    const send = (method, path, body) => this.#send(method, path, body, EXEMPT_FROM_FAULTS);
     const mounts = (await send("GET", "sys/mounts")).data;
     for (const [key, data] of Object.entries(secrets)) {
       const path = key.replace(/^\/+|\/+$/g, "");
@@ -99,6 +127,7 @@ export class Server {
 
   requests = async () => (await this.request("GET", "sys/dev/requests")).requests;
   received = async () => (await this.request("GET", "sys/dev/received")).received;
+  clearRequests = () => this.request("DELETE", "sys/dev/requests");
 
   failing = ({ status = 503, path = "*", times, method, body, headers }, work) =>
     this.#faulty({ status, path, times, method, body, headers }, work);
@@ -115,19 +144,21 @@ export class Server {
       return await work();
     } finally {
       this.#faults -= 1;
-      // A test may have mocked fetch.
+      // A test may have mocked the network.
       const { faults } = await this.request("GET", "sys/dev/fail").catch(() => ({ faults: [] }));
       await this.request("POST", "sys/dev/fail", outer);
-      if (faults.at(-1)?.triggered === 0) {
+      const triggered = faults.at(-1)?.triggered, expected = Array.isArray(fault.status) ? fault.status.length : 1;
+      if (triggered < expected) {
         const recent = (await this.requests()).slice(-5).join(", ") || "none";
-        const message = `no request triggered the fault for '${fault.path}'. The latest requests were: ${recent}`;
+        const count = triggered ? `only ${triggered} of ${expected} requests` : "no request";
+        const message = `${count} triggered the fault for '${fault.path}'. The latest requests were: ${recent}`;
         process.emitWarning(message, "UnusedFaultWarning");
       }
     }
   }
 
   advance = (seconds) => this.request("POST", "sys/dev/advance", { seconds });
-  seal = () => this.request("POST", "sys/seal", {});
+  seal = () => this.#send("POST", "sys/seal", {}, EXEMPT_FROM_FAULTS);
   mark = () => this.request("POST", "sys/dev/mark", {});
 
   reset = async (testName) => {
@@ -140,7 +171,7 @@ export class Server {
     process.stderr.write(`${WARNING_NAME}: ${message}\n`);
   };
 
-  // A test may have mocked fetch.
+  // A test may have mocked the network.
   vaultWarnings = async () => {
     const response = await this.#send("POST", "sys/dev/vault-warnings", {}).catch(() => null);
     return Array.isArray(response?.warnings) ? response.warnings : [];
@@ -169,8 +200,8 @@ export class Server {
   }
 
   async expiredToken() {
-    const { client_token: token } = (await this.request("POST", "auth/token/create", {})).auth;
-    await this.request("POST", "auth/token/revoke", { token });
+    const { client_token: token } = (await this.#send("POST", "auth/token/create", {}, EXEMPT_FROM_FAULTS)).auth;
+    await this.#send("POST", "auth/token/revoke", { token }, EXEMPT_FROM_FAULTS);
     return token;
   }
 
@@ -182,3 +213,5 @@ export class Server {
     await closed;
   }
 }
+
+exports.Server = Server;

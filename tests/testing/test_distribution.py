@@ -105,6 +105,28 @@ def test_a_project_keeps_its_old_pytest(clone, tool_directory, tmp_path):
     assert "1 passed" in output, output
 
 
+OLD_HVAC_AND_PYFAKEFS = """
+def test_tls(caveau):
+    assert caveau.client.is_authenticated()
+
+def test_log(fs, caveau):
+    assert caveau.address in caveau.log
+    assert caveau.log.count("Root Token") == 1
+
+def test_cluster(fs, caveau_cluster):
+    caveau_cluster.seed({"secret/a": {"b": "c"}})
+    assert caveau_cluster.log
+"""
+
+
+def test_a_project_has_an_old_hvac_and_a_fake_file_system(clone, tool_directory, tmp_path):
+    project = Project(tmp_path, clone / "testing", "hvac==0.10.14", "pyfakefs")
+    output = project.test(OLD_HVAC_AND_PYFAKEFS, "-k", "not cluster", "-ocaveau_flags=-dev-tls", path=tool_directory)
+    assert "2 passed" in output, output
+    output = project.test(OLD_HVAC_AND_PYFAKEFS, "-k", "cluster", path=tool_directory)
+    assert "1 passed" in output, output
+
+
 def test_a_missing_executable_gets_the_command_that_installs_it(project, clone):
     output = project.test("def test_shop(caveau): pass", path=Path(sys.executable).with_name("missing"))
     assert f"the executable caveau was not found. Install Caveau with: pipx install --force {clone}\n" in output

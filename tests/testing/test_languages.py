@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -12,6 +14,7 @@ from pathlib import Path
 import caveau
 import pytest
 from caveau.tests.docs.page import File, parse_steps
+from caveau.version import RELEASE
 
 pytestmark = pytest.mark.peer
 
@@ -145,4 +148,54 @@ def test_scenarios_have_at_most_ten_lines():
 @pytest.mark.slow
 def test_the_scenarios_for_node(example):
     status, output = example(["node", "--test", "--test-reporter=tap", "scenarios.test.mjs", "env.test.mjs"], "")
-    assert (status, "# pass 11" in output) == (0, True), output
+    assert (status, "# pass 12" in output) == (0, True), output
+
+
+JEST_WITH_TLS = """
+const { readFileSync } = require("node:fs");
+const https = require("node:https");
+process.env.CAVEAU_FLAGS = "-dev-tls";
+const { caveau } = require("caveau-testing/jest-env");
+
+jest.useFakeTimers({ doNotFake: ["nextTick"] });
+
+test("a client trusts the CA", async () => {
+  await caveau.seed({ "secret/a": { b: "c" } });
+  const { VAULT_ADDR, VAULT_TOKEN, VAULT_CACERT } = process.env;
+  const options = { ca: readFileSync(VAULT_CACERT), headers: { "X-Vault-Token": VAULT_TOKEN }, agent: false };
+  const response = await new Promise((resolve) => https.get(`${VAULT_ADDR}/v1/secret/data/a`, options, resolve));
+  expect(response.resume().statusCode).toBe(200);
+  await caveau.failing({}, () => caveau.expiredToken().then(() => caveau.request("GET", "sys/mounts").catch(() => {})));
+});
+test("the server is reset", () => expect(caveau.request("GET", "secret/data/a")).rejects.toThrow("404"));
+"""
+
+
+def for_jest(module: str) -> str:
+    """Replace the imports of an example for ``node --test``, as the manual tells a user of Jest to."""
+    module = module.replace('import { test } from "node:test";', "").replace("-testing/env", "-testing/jest-env")
+    module = module.replace('"caveau-testing"', '"caveau-testing/jest"')
+    return re.sub(
+        r'import (".*");', r"require(\1);", re.sub(r'import (.*) from (".*");', r"const \1 = require(\2);", module)
+    )
+
+
+@pytest.mark.slow
+def test_the_examples_run_in_jest_from_the_packed_fixture(example, tmp_path, monkeypatch):
+    status, output = example(["npm", "pack", "--json", str(PAGE.parents[1] / "testing" / "node")], "")
+    assert status == 0, output
+    install = ["npm", "install", "--prefer-offline", "--no-audit", "jest@29.7.0", f"./caveau-testing-{RELEASE}.tgz"]
+    subprocess.run(install, cwd=tmp_path, check=True)
+    for name in ("scenarios", "env"):
+        (tmp_path / f"{name}.spec.js").write_text(for_jest((tmp_path / f"{name}.test.mjs").read_text()))
+    (tmp_path / "tls.spec.js").write_text(JEST_WITH_TLS)
+    (tmp_path / "my tools").mkdir()
+    (tmp_path / "my tools" / "env").symlink_to("/usr/bin/env")
+    command = [str(tmp_path / "my tools" / "env"), "A=it's", sys.executable, "-m", "caveau"]
+    monkeypatch.setenv("CAVEAU_COMMAND", shlex.join(command))
+    monkeypatch.setenv(
+        "PATH", ":".join(each for each in os.environ["PATH"].split(":") if not Path(each, "caveau").exists())
+    )
+    jest = ["npx", "jest", "-i", "--testTimeout=120000", "--json", "--outputFile=result.json", "spec.js"]
+    status, output = example(jest, "", path="")
+    assert (status, json.loads((tmp_path / "result.json").read_text())["numPassedTests"]) == (0, 15), output

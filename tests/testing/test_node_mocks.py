@@ -25,6 +25,6 @@ test("a mocked service", (t) => t.mock.method(globalThis, "fetch", async () => R
 @pytest.mark.peer
 def test_a_node_suite_mocks_fetch_and_forbids_warnings(tmp_path):
     require("node")
-    (tmp_path / "it.test.mjs").write_text(STRICT_NODE_SUITE % (Path(testing.__file__).with_name("node") / "index.js"))
+    (tmp_path / "it.test.mjs").write_text(STRICT_NODE_SUITE % (Path(testing.__file__).with_name("node") / "index.mjs"))
     variables = os.environ | {"PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     subprocess.run(["node", "--test"], cwd=tmp_path, env=variables, check=True)

@@ -1,5 +1,6 @@
 """A test can script a response and inspect what its client sent, and no request of one test reaches the next."""
 
+import itertools
 import json
 import socket
 import subprocess
@@ -9,7 +10,7 @@ from urllib.parse import urlsplit
 
 import pytest
 import requests
-from caveau.testing import Server
+from caveau.testing import Server, UnusedFaultWarning
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import until
 
@@ -88,12 +89,71 @@ def test_a_fault_can_be_the_page_of_a_proxy(caveau):
     [
         {"status": 200}, {"body": "no status"}, {"status": 503, "method": 7}, {"status": 503, "headers": ["a"]},
         {"status": 503, "headers": {"A": "b\r\nC: d"}}, {"status": 503, "headers": {"A b": "c"}},
-        {"status": 503, "headers": {"content-length": "1"}},
+        {"status": 503, "headers": {"content-length": "1"}}, {"status": []}, {"status": [500, 200]},
+        {"status": [500, "x"]}, {"status": [500, 429], "times": 1},
     ],
 )  # fmt: skip
 def test_a_fault_that_cannot_be_sent_is_rejected(caveau, fault):
     with pytest.raises(RuntimeError, match="400"):
         caveau.write("sys/dev/fail", fault)
+
+
+def outcome(server):
+    try:
+        return send(server, "GET", "sys/mounts").status_code
+    except requests.ConnectionError:
+        return "dropped"
+
+
+ONCE = {
+    400: {"status": 400},
+    500: {"status": 500, "delay": 0.001},
+    "request": {"drop": "request"},
+    "response": {"drop": "response"},
+}
+
+
+@pytest.mark.parametrize("names", list(itertools.permutations(ONCE, 2)), ids=str)
+def test_overlapping_faults_are_each_sent_once(caveau, names):
+    caveau.write("sys/dev/fail", [{"delay": 0.001, "times": 1}, *(ONCE[name] | {"times": 1} for name in names)])
+    first = outcome(caveau)
+    counts = [fault["triggered"] for fault in send(caveau, "GET", "sys/dev/fail").json()["faults"]]
+    assert (counts[0], sum(counts)) == (1, 2)
+    expected = [name if isinstance(name, int) else "dropped" for name in names]
+    assert first == expected[counts[2]]
+    assert [outcome(caveau), outcome(caveau)] == [expected[counts[1]], 200]
+
+
+def test_a_list_of_statuses_is_sent_in_order_and_must_be_used_up(caveau):
+    with caveau.failing([500, 429]):
+        assert [outcome(caveau) for _ in range(3)] == [500, 429, 200]
+    with pytest.warns(UnusedFaultWarning, match="only 1 of 2 requests"), caveau.failing([500, 429]):
+        assert outcome(caveau) == 500
+
+
+def test_a_hidden_fault_is_reported_as_unused(caveau):
+    with pytest.warns(UnusedFaultWarning, match="no request"), caveau.failing(400), caveau.failing(500):
+        assert outcome(caveau) == 500
+
+
+def test_clearing_the_requests_keeps_the_data_and_the_faults(caveau):
+    caveau.seed({"secret/order": ORDER})
+    with caveau.failing([500, 429]):
+        assert outcome(caveau) == 500
+        caveau.clear_requests()
+        assert (caveau.requests, caveau.received) == ([], [])
+        assert outcome(caveau) == 429
+    assert [request.status for request in caveau.received] == [429]
+    assert caveau.client.read("secret/data/order")
+
+
+def test_the_helpers_work_during_a_fault(caveau):
+    with caveau.failing(418, times=1):
+        token = caveau.expired_token()
+        caveau.seal()
+        assert [outcome(caveau), outcome(caveau)] == [418, 503]
+    caveau.unseal()
+    assert send(caveau, "GET", "sys/mounts", headers={"X-Vault-Token": token}).status_code == 403
 
 
 def test_seed_works_during_a_fault_and_does_not_use_it_up(caveau):
@@ -105,9 +165,9 @@ def test_seed_works_during_a_fault_and_does_not_use_it_up(caveau):
     assert "POST secret/data/order" in caveau.requests
 
 
-def test_the_other_helpers_still_see_a_fault(caveau):
+def test_write_sees_a_fault(caveau):
     with caveau.failing(503), pytest.raises(RuntimeError, match="503"):
-        caveau.expired_token()
+        caveau.write("secret/data/order", ORDER)
 
 
 def test_each_request_is_recorded_with_its_details(caveau):

@@ -169,7 +169,7 @@ test("correct", () => caveau.seed({ "database/creds/app": { ttl: 60.5, data: { p
 @pytest.mark.parametrize(("error_on", "failures"), [("", 0), ("VaultWouldRejectWarning", 1)])
 def test_node_shows_the_warning_with_its_test(tmp_path, error_on, failures):
     require("node")
-    (tmp_path / "it.test.mjs").write_text(NODE_SUITE % (Path(package.__file__).parent / "testing/node/index.js"))
+    (tmp_path / "it.test.mjs").write_text(NODE_SUITE % (Path(package.__file__).parent / "testing/node/index.mjs"))
     variables = {"CAVEAU_ERROR_ON": error_on, "PATH": f"{Path(sys.executable).parent}:{os.environ['PATH']}"}
     command = ["node", "--test", "--test-reporter=tap"]
     result = subprocess.run(command, cwd=tmp_path, env=os.environ | variables, capture_output=True, text=True)

@@ -36,9 +36,19 @@ test("a rate limit for writes", async () => {
   });
 });
 
+test("a read succeeds at the third attempt", async () => {
+  await caveau.failing({ status: [500, 429] }, async () => {
+    await assert.rejects(caveau.request("GET", "sys/mounts"), /500/);
+    await assert.rejects(caveau.request("GET", "sys/mounts"), /429/);
+    await caveau.request("GET", "sys/mounts");
+  });
+});
+
 test("a write uses check-and-set", async () => {
+  await caveau.request("GET", "auth/token/lookup-self");
+  await caveau.clearRequests();
   await caveau.request("POST", "secret/data/order", { data: { id: "7" }, options: { cas: 0 } });
-  const write = (await caveau.received()).at(-1);
+  const [write] = await caveau.received();
   assert.deepEqual([write.method, write.path, write.status], ["POST", "secret/data/order", 200]);
   assert.deepEqual(write.json.options, { cas: 0 });
 });
@@ -69,11 +79,11 @@ test("OIDC login", async () => {
   assert.deepEqual(auth.policies, ["default", "staff"]);
 });
 
-test("secrets survive a failover", async (t) => {
+test("secrets survive a failover", async () => {
   const cluster = await Server.start("-dev-three-node");
-  t.after(() => cluster.close());
   await cluster.seed({ "secret/shop/db": { password: "hunter2" } });
   const oldAddress = cluster.address;
   assert.notEqual(await cluster.failover(), oldAddress);
   await cluster.request("GET", "secret/data/shop/db");
+  await cluster.close();
 });

@@ -7,8 +7,9 @@
   a test that starts with a reset can share the server with tests that depend on each other.
 - ``POST fail`` with ``status``, ``delay`` (seconds) or ``drop``, and a ``path`` in which ``*`` matches any text: fail,
   delay or drop matching requests, or only the first ``times`` of them. Without any, they are handled normally. In a
-  list, all objects apply and the last status wins; ``null`` keeps the fault at that position. ``method`` selects
-  requests too, and ``body`` and ``headers`` complete a ``status``. Requests with ``X-Caveau-Seed: true`` are exempt.
+  list, the objects are combined (see ``trigger``), and ``null`` keeps the fault at that position. ``method`` selects
+  requests too, and ``body`` and ``headers`` complete a ``status``, which can be a list for successive requests.
+  Requests with ``X-Caveau-Seed: true`` are exempt.
 - ``GET fail``: return the path of each fault, and how many requests have triggered it.
 - ``POST advance`` with ``seconds``: advance the server's clock, and expire whatever is then due.
 - ``POST unseal``: unseal the server, or all nodes of a cluster, without changing any data.
@@ -16,6 +17,7 @@
 - ``POST auth/kubernetes``, ``auth/jwt`` and ``auth/oidc``: set up a login with the built-in issuer (``DevIssuer``).
 - ``GET requests``: return the method and path of each request since the last reset.
 - ``GET received``: return those requests with their query, headers, JSON body and status, except for ``seed``'s.
+- ``DELETE requests``: empty both lists.
 - ``POST vault-warnings``: return and clear the log lines about requests that Vault would reject.
 
 The server exits when its standard input is closed, which happens however the test suite terminates.
@@ -50,7 +52,7 @@ from ...seal.shares import decode_share
 from ..edge.leniency import report
 from ..os_integration import print_line
 from .dev import DevKeys
-from .faults import Fault, drop_connection, kv_secret_path
+from .faults import Effect, Fault, drop_connection, kv_secret_path, trigger
 from .requests import RequestLog
 
 if TYPE_CHECKING:
@@ -195,34 +197,27 @@ class DevControl:
         async def record(request: HttpRequest, api_path: str) -> HttpResponse:
             is_seed = request.headers.get(_SEED_HEADER) == "true"
             received = await self._requests.add(request, with_details=not is_seed)
-            faults = await self._trigger_faults(request, api_path) if self._faults and not is_seed else []
-            response = await (handle_with_faults(request, faults) if faults else inner(request))
+            faults = await self._find_faults(request, api_path) if self._faults and not is_seed else []
+            response = await (handle_with_faults(request, trigger(faults)) if faults else inner(request))
             received.status = response.status
             return response
 
-        async def handle_with_faults(request: HttpRequest, faults: list[Fault]) -> HttpResponse:
-            await asyncio.sleep(sum(fault.delay for fault in faults))
-            drops = {fault.drop for fault in faults}
-            if "request" in drops:
+        async def handle_with_faults(request: HttpRequest, effect: Effect) -> HttpResponse:
+            await asyncio.sleep(effect.delay)
+            if effect.drop == "request":
                 drop_connection(request)
-            if failing := [fault for fault in faults if fault.status]:
-                response = HttpResponse(failing[-1].status, failing[-1].body, failing[-1].headers)
-            else:
-                response = await inner(request)
-            if "response" in drops:
+            response = await inner(request) if effect.response is None else effect.response
+            if effect.drop == "response":
                 drop_connection(request)
             return response
 
         return handle
 
-    async def _trigger_faults(self, request: HttpRequest, api_path: str) -> list[Fault]:
-        """Return the faults that affect a request, and count the request for each of them."""
+    async def _find_faults(self, request: HttpRequest, api_path: str) -> list[Fault]:
+        """Return the faults that apply to a request."""
         namespaces = next((core.namespaces for core in self._cores if core.namespaces is not None), None)
         secret_path = None if namespaces is None else await kv_secret_path(namespaces, request, api_path)
-        faults = [fault for fault in self._faults if fault.applies_to(request, api_path, secret_path)]
-        for fault in faults:
-            fault.triggered += 1
-        return faults
+        return [fault for fault in self._faults if fault.applies_to(request, api_path, secret_path)]
 
     async def _handle_control_request(self, request: HttpRequest, action: str) -> HttpResponse:
         """Handle a request to the control endpoint ``action``. All but the issuer's require the root token."""
@@ -277,6 +272,8 @@ class DevControl:
                 return {"active": self._url if self._cluster is None else (await self._cluster.active()).url}
             case "GET", ["requests"]:
                 return {"requests": list(self._requests.lines)}
+            case "DELETE", ["requests"]:
+                self._requests = RequestLog()
             case "GET", ["received"]:
                 return {"received": [request.describe() for request in self._requests.received]}
             case "POST", ["vault-warnings"]:

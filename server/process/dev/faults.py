@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from ....common.errors import CaveauError, InvalidRequest
 from ....common.formats.globs import matches
@@ -14,6 +14,7 @@ from ....common.records import record_class
 from ....framework.wire import parse_duration
 from ...http.http_request import HttpRequest
 from ...http.request_headers import RequestHeaders
+from ...http.response import HttpResponse
 from ..edge.parsing import parse_query, pop_read_operation
 
 if TYPE_CHECKING:
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
 _MAX_DELAY_SECONDS = 60.0
 _FIELDS = ("path", "method", "status", "body", "headers", "delay", "drop", "times")
+_DROPS = ("", "response", "request")  # A later one prevents the earlier ones.
 _DEFAULT_BODY = {"errors": ["this failure was injected by a test"]}
 _HEADER_NAME = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
@@ -30,7 +32,7 @@ class Fault:
     """An injected fault for the requests that match ``path``."""
 
     path: str
-    status: int
+    statuses: tuple[int, ...]  # for successive requests; a single one is repeated, and none means a normal response
     delay: float  # seconds
     drop: str  # what is lost when the connection is dropped: "request" or "response"; empty to keep the connection
     times: int  # number of requests to affect; negative for no limit
@@ -52,26 +54,57 @@ class Fault:
     def parse(cls, spec: Any) -> Fault:
         """Parse a fault from a JSON object. Raises InvalidRequest if it is invalid."""
         try:
-            path, status, delay = str(spec.get("path", "*")), int(spec.get("status", 0)), _seconds(spec.get("delay", 0))
-            times, drop = int(spec.get("times", -1)), spec.get("drop", "")
+            path, status, delay = str(spec.get("path", "*")), spec.get("status"), _seconds(spec.get("delay", 0))
+            is_sequence = isinstance(status, list)
+            statuses = tuple(map(int, status if is_sequence else [status] if status else []))
+            times, drop = int(spec.get("times", len(statuses) if is_sequence else -1)), spec.get("drop", "")
         except (AttributeError, TypeError, ValueError):
             raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
         if unknown := spec.keys() - _FIELDS:
             raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are {', '.join(_FIELDS)}")
+        if is_sequence and (not statuses or "times" in spec):
+            raise InvalidRequest("a list as status must have one for each request, and cannot be combined with times")
         has_own_response = "body" in spec or "headers" in spec
-        if has_own_response and not 200 <= status <= 599:
+        if has_own_response and not (statuses and all(200 <= each <= 599 for each in statuses)):
             raise InvalidRequest("body and headers need a status between 200 and 599")
-        if status and not has_own_response and not 400 <= status <= 599:
+        if not has_own_response and not all(400 <= each <= 599 for each in statuses):
             raise InvalidRequest("status must be between 400 and 599, unless the fault has a body or headers")
         if not 0 <= delay <= _MAX_DELAY_SECONDS:
             raise InvalidRequest(f"delay must be between 0 and {_MAX_DELAY_SECONDS:g} seconds")
-        if drop not in ("", "request", "response"):
+        if drop not in _DROPS:
             raise InvalidRequest('drop must be "request" or "response"')
         path = path.removeprefix("/").removeprefix("v1/")
         methods, headers = _parse_methods(spec.get("method", [])), _parse_headers(spec.get("headers", {}))
         body = spec.get("body", _DEFAULT_BODY)
         text = body if isinstance(body, str) else json.dumps(body, separators=(",", ":"))
-        return cls(path, status, delay, drop, times, methods, text.encode(), headers)
+        return cls(path, statuses, delay, drop, times, methods, text.encode(), headers)
+
+
+class Effect(NamedTuple):
+    """What happens to one request. Without a ``response``, the server handles it."""
+
+    delay: float
+    drop: str
+    response: HttpResponse | None
+
+
+def trigger(faults: Sequence[Fault]) -> Effect:
+    """Combine the faults that apply to a request, and count it for those that the client will notice.
+
+    Delays add up, but a request has only one outcome: a dropped request, a dropped response, or else the last status.
+    The other faults remain for later requests.
+    """
+    outcomes = [fault for fault in reversed(faults) if fault.drop or fault.statuses]
+    outcome = max(outcomes, key=lambda fault: _DROPS.index(fault.drop), default=None)
+    response = None
+    if outcome is not None and outcome.statuses:
+        response = HttpResponse(
+            outcome.statuses[outcome.triggered % len(outcome.statuses)], outcome.body, outcome.headers
+        )
+    used = [fault for fault in faults if fault is outcome or not (fault.drop or fault.statuses)]
+    for fault in used:
+        fault.triggered += 1
+    return Effect(sum(fault.delay for fault in used), outcome.drop if outcome else "", response)
 
 
 def _same_method(method: str) -> str:

@@ -1,0 +1,1 @@
+export { caveau } from "./index.js";
