@@ -22,7 +22,7 @@ from ..access.expiry.expiry import Expiry
 from ..access.leases.lease import LOCKDOWN_TIME_KEY, LeaseEntry
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
-from ..access.logins.lockout import LockoutSite
+from ..access.logins.failures import LockoutSite
 from ..access.logins.logins import Logins
 from ..access.policy import ACL, builtin
 from ..access.policy.passwords import PasswordPolicies

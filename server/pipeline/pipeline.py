@@ -27,6 +27,7 @@ from ...common.errors import (
     MultipleErrors,
     NotFound,
     PermissionDenied,
+    RateLimited,
     ServiceUnreachable,
     StorageDamaged,
     Unavailable,
@@ -71,6 +72,7 @@ from .call import WRITES, Call, Restart, new_call
 from .completion import complete_response
 from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
+from .failed_logins import log_if_login
 from .help import is_public, serve_help
 from .preconditions import check_absence
 from .references import missing_policies
@@ -197,7 +199,11 @@ class Pipeline:
         if request.refused:
             return await self._reject_unread_body(call)
 
-        result = await self._run(call)
+        try:
+            result = await self._run(call)
+        except (InvalidRequest, PermissionDenied, RateLimited):
+            log_if_login(call)
+            raise
         if isinstance(result, Restart):
             # The token has a use limit. A use counts even if the request fails and is rolled back, so it is committed
             # in a transaction of its own before the request runs again. With ``call.token`` set, it cannot restart.

@@ -13,7 +13,8 @@ _ROUTINE_KEY = re.compile(
     r"core/(anomalies/|clients/|clock$|instance/|snapshots/status/|webhooks/events/)"
     r"|namespaces/[^/]+/("
     r"identity/(machine-report|oidc/code/|refresh-)"
-    r"|sys/(cubbyhole|expire|intent|lease|lockout|token/(accessor|anchor|ending|entity|id|parent|visited))/)"
+    r"|sys/(cubbyhole|expire|intent|lease|lockout|login-networks"
+    r"|token/(accessor|anchor|ending|entity|id|parent|visited))/)"
 )
 """What clients cause to be written merely by using the server. Any other key counts, so no new feature is missed."""
 

@@ -9,7 +9,8 @@ from typing import Annotated, Any
 from ...common.errors import NotFound, PermissionDenied
 from ...framework import Field, Params, read, update
 from ...framework.wire import name_wire
-from ..access.logins.lockout import Lockout, LockoutSite, lockout_name, namespaces_with_lockouts
+from ..access.logins.failures import LockoutSite
+from ..access.logins.lockout import Lockout, lockout_name, namespaces_with_lockouts
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.subrequests import is_allowed_in_namespace

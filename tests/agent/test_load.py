@@ -72,6 +72,7 @@ INVALID_CONFIGS = {
     'disable_keep_alives = ["x"]': "agent.hcl:1: disable_keep_alives: 'x' must be auto-auth, caching, proxying or temp",
     "cache { use_auto_auth_token = true }\napi_proxy { use_auto_auth_token = true }": "remove it from cache",
     'listener "tcp" { tls_acme_domains = ["a.example"] }': "ACME is only supported on servers",
+    'listener "tcp" { role = "login" }': '"login" is only supported on servers',
     'cache { persist "file" { path = "p" } }': 'persist "file": must be "kubernetes"',
     'cache { persist "kubernetes" { } }': "persist needs a path",
     "cache { }\n" + FORMS["labels.hcl"]: "a cache needs a listener or a template",

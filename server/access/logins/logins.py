@@ -27,7 +27,8 @@ from ..requests.routing import Routing
 from ..tokens.entry import ACCOUNT, ALIAS_METADATA, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser
-from .lockout import Lockout, LockoutSite, lockout_name
+from .failures import LockoutSite
+from .lockout import Lockout, full_name
 
 _TTL_BUCKETS = {60: "1m", 600: "10m", 1200: "20m", 3600: "1h", 7200: "2h", 86400: "1d", 172800: "2d", 604800: "7d",
             2592000: "30d", math.inf: "+Inf"}  # fmt: skip
@@ -107,6 +108,8 @@ class Logins:
     ) -> Any:
         """Run the login handler for ``name``, and count failures for its lockout. Raises PermissionDenied."""
         lockout, mount = self._lockout(), req.mount
+        if req.logical_request.login_listener:
+            return await self._attempt_at_login_listener(req, name, partial(handler, req, params))
         if await mount.engine.is_exempt_from_lockout(req, params):
             return await handler(req, params)  # The failures still count against the name's other credentials.
         lockout.check(mount, name)
@@ -118,8 +121,19 @@ class Logins:
                 await lockout.record_failure(self._site, mount, name, known=error.known)
             raise
         lockout.check(mount, name)  # concurrent guesses must not bypass the lockout, even if one is correct
-        lockout.check(mount, _full_name(name, result))
+        lockout.check(mount, full_name(name, result))
         await lockout.record_success(self._site, mount, name)
+        return result
+
+    async def _attempt_at_login_listener(
+        self, req: CoreRequest, name: str, log_in: Callable[[], Awaitable[Any]]
+    ) -> Any:
+        lockout, parent = self._lockout(), req.logical_request.parent
+        if parent is not None and parent.passkey_verified:  # It cannot be guessed, so a stranger must not block it.
+            result = await log_in()
+        else:
+            result = await lockout.attempt_at_login_listener(self._site, req.mount, name, req.remote_address, log_in)
+        await lockout.remember_address(self._site, req.mount, name, req.remote_address)
         return result
 
     async def renew_with_auth_method(
@@ -203,13 +217,6 @@ def _alias_metadata(profile: Subject, accessor: str, auth: Auth) -> dict[str, Ma
     if auth.alias_meta:  # Most auth methods repeat the token's metadata, which would double the size of a batch token.
         recorded[accessor] = None if auth.alias_meta == auth.meta else dict(auth.alias_meta)
     return recorded
-
-
-def _full_name(name: str, result: Any) -> str:
-    """Return the account's name with its domain, if the auth method has accepted ``name`` as the short form of that."""
-    auth = result.auth if isinstance(result, Response) else None
-    alias = auth.alias_name if isinstance(auth, Auth) else ""
-    return alias if lockout_name(alias.rpartition("@")[0]) == lockout_name(name) else name
 
 
 def token_type(required: str | None, chosen: str) -> str:

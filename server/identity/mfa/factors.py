@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from typing import Any
@@ -9,6 +10,7 @@ from typing import Any
 from ....common.clock import Clock, Moment, is_from_future
 from ....common.records import record_class
 from ....framework.storage import ReadView, View
+from ....framework.totp import Totp
 from ..store.mfa_records import DuoSettings, Method, MfaStore, OktaSettings, PingIdSettings, Secret, TotpSettings
 from ..store.records import Profile
 from . import duo, okta, pingid, recovery_codes
@@ -21,6 +23,9 @@ notification."""
 _INVALID_CREDENTIALS_MESSAGE = "MFA credentials not supplied or incorrect"
 _MAX_CODE_LENGTH = 64
 _PRUNE_THRESHOLD = 1000  # above this number of tracked users, expired entries are removed
+_MAX_DELAY_SECONDS = 3600
+_FORGET_AFTER_SECONDS = 86400  # without a wrong code
+_AttemptKey = tuple[str, str, str]  # method ID, entity ID and purpose
 
 
 @record_class(frozen=True, slots=True)
@@ -49,34 +54,44 @@ def _is_unused(counter: int, secret: Secret) -> bool:
     return counter > secret.used or is_from_future(secret.used * secret.totp.period, counter * secret.totp.period)
 
 
+@record_class(frozen=True, slots=True)
+class _WrongCodes:
+    """The consecutive wrong codes for one authenticator."""
+
+    totp: Totp = field(repr=False)
+    count: int
+    last: Moment
+
+
 class FactorState:
     """In-memory MFA state that outlives a login: TOTP attempt counters, and calls to providers that are in flight."""
 
     def __init__(self, clock: Clock) -> None:
         self.clock = clock
-        # Maps (method ID, entity ID) to the number of attempts, the last one, and for how long they count.
-        self.attempts: dict[tuple[str, str], tuple[int, Moment, int]] = {}
+        self.attempts: dict[_AttemptKey, _WrongCodes] = {}
         self.in_flight: set[tuple[str, str]] = set()
 
-    def verify_code(self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str) -> Proof:
-        """Verify a TOTP code or a recovery code. Both count towards the same attempt limit.
+    def verify_code(
+        self, method_id: str, settings: TotpSettings, entity_id: str, secret: Secret, code: str, purpose: str = "login"
+    ) -> Proof:
+        """Verify a TOTP code or a recovery code. Wrong codes delay the next TOTP code for the same ``purpose``.
 
-        Raises MfaFailed if the code is wrong or was already used, or if the limit is exceeded.
+        Raises MfaFailed if the code is wrong or was already used, or if it is too early for another one.
         """
-        key = method_id, entity_id
-        self.count_attempt(key, settings.max_validation_attempts, secret.totp.period)
+        key = method_id, entity_id, purpose
+        # A recovery code cannot be guessed, and is the way in for a user whose TOTP codes someone else is delaying.
         if (recovery_hash := recovery_codes.find(code, secret.recovery_hashes)) is not None:
-            proof = Proof(secret, recovery_hash=recovery_hash)
-        elif secret.passkey_only:
+            self.attempts.pop(key, None)
+            return Proof(secret, recovery_hash=recovery_hash)
+        self._count_attempt(key, secret.totp, settings.max_validation_attempts)
+        if secret.passkey_only:
             raise MfaFailed("your second factor is a passkey: log in to the web UI, or enter an unused recovery code")
-        elif (counter := secret.totp.match(code, self.clock.time())) is None:
+        if (counter := secret.totp.match(code, self.clock.time())) is None:
             raise MfaFailed(_INVALID_CREDENTIALS_MESSAGE)
-        elif not _is_unused(counter, secret):
+        if not _is_unused(counter, secret):
             raise MfaFailed(f"code already used; new code is available in {secret.totp.period} seconds")
-        else:
-            proof = Proof(secret, counter)
-        self.attempts.pop(key, None)
-        return proof
+        del self.attempts[key]
+        return Proof(secret, counter)
 
     async def mark_used(self, txn: View, store: MfaStore, entity_id: str, proofs: Mapping[str, Proof]) -> None:
         """Mark the codes in ``proofs``, which is keyed by method ID, as used.
@@ -87,20 +102,31 @@ class FactorState:
             secrets = store.secrets(method_id)
             secrets.put(txn, entity_id, proof.applied_to(await secrets.get(txn, entity_id)))
 
-    def count_attempt(self, key: tuple[str, str], limit: int, period: int) -> None:
-        """Count a validation attempt. Raises MfaFailed if the limit has been reached."""
-        now, age_of = self.clock.moment(), self.clock.age_of
+    def _wrong_codes(self, key: _AttemptKey, totp: Totp) -> _WrongCodes:
+        """Return the count for a key. A new authenticator starts at zero, so that resetting 2FA ends a delay."""
         if len(self.attempts) > _PRUNE_THRESHOLD:
-            self.attempts = {other: entry for other, entry in self.attempts.items() if age_of(entry[1]) < entry[2]}
-        count, last, window = self.attempts.get(key, (0, now, 0))
-        if age_of(last) >= window:
-            count = 0
-        if count >= limit:
-            raise MfaFailed(
-                f"maximum TOTP validation attempts {count + 1} exceeded the allowed attempts {limit}. "
-                f"Please try again in {period} seconds"
-            )
-        self.attempts[key] = count + 1, now, period
+            self.attempts = {other: entry for other, entry in self.attempts.items() if self._is_recent(entry)}
+        entry = self.attempts.get(key)
+        if entry is not None and entry.totp == totp and self._is_recent(entry):
+            return entry
+        return _WrongCodes(totp, 0, self.clock.moment())
+
+    def _is_recent(self, entry: _WrongCodes) -> bool:
+        return self.clock.age_of(entry.last) < _FORGET_AFTER_SECONDS
+
+    def _count_attempt(self, key: _AttemptKey, totp: Totp, limit: int) -> None:
+        """Count an attempt as wrong. Raises MfaFailed if it must wait: from ``limit`` wrong codes on for one period,
+        and twice as long after each further one."""
+        wrong = self._wrong_codes(key, totp)
+        if wrong.count >= limit:
+            doublings = min(wrong.count - limit, _MAX_DELAY_SECONDS.bit_length())
+            delay = min(totp.period << doublings, _MAX_DELAY_SECONDS)
+            if (seconds := math.ceil(delay - self.clock.age_of(wrong.last))) > 0:
+                raise MfaFailed(
+                    f"maximum TOTP validation attempts {wrong.count + 1} exceeded the allowed attempts {limit}. "
+                    f"Please try again in {seconds} seconds"
+                )
+        self.attempts[key] = _WrongCodes(totp, wrong.count + 1, self.clock.moment())
 
 
 @record_class(slots=True)

@@ -34,8 +34,6 @@ NOT_A_DIRECT_LOGIN: Final = (
 _SELF_SERVICE_PATH: Final = "identity/mfa/self"
 _PASSKEY_REQUIRED: Final = "current_passkey is required: confirm this change with a passkey in the web UI"
 _RECENT_LOGIN_SECONDS: Final = 300
-_MAX_WRONG_CODES: Final = 10  # consecutive wrong values of current_code
-_LOCKOUT_SECONDS: Final = 3600
 
 
 class FactorProof(Params):
@@ -158,20 +156,18 @@ class Proofs:
     async def _verify_code(self, req: CoreRequest, profile: Profile, authenticator: Authenticator, code: str) -> None:
         """Verify a TOTP code or a recovery code, and mark it as used. Raises InvalidRequest.
 
-        The attempt limit for logins alone would allow a stolen token 14,400 guesses a day, and let it block the user's
-        logins for as long as it is valid. A second, stricter limit therefore applies here.
+        Wrong codes are counted apart from those of logins, which a stolen token could otherwise keep delaying.
         """
         if not code:
             raise InvalidRequest("current_code is required: a code from your authenticator, or a recovery code")
         assert authenticator.secret is not None
         factors, method_id = self._factors, authenticator.method_id
-        attempts_key = "current_code", profile.id
         try:
-            factors.count_attempt(attempts_key, _MAX_WRONG_CODES, _LOCKOUT_SECONDS)
-            proof = factors.verify_code(method_id, authenticator.settings, profile.id, authenticator.secret, code)
+            proof = factors.verify_code(
+                method_id, authenticator.settings, profile.id, authenticator.secret, code, "proof"
+            )
         except MfaFailed as error:
             raise InvalidRequest(f"current_code was not accepted: {error}") from None
-        factors.attempts.pop(attempts_key, None)
         await factors.mark_used(self._identity.view(req), self._identity.mfa, profile.id, {method_id: proof})
 
     async def _verify_password(

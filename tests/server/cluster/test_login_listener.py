@@ -57,4 +57,5 @@ def test_an_active_node_without_login_listeners_serves_nothing(standby):
         outside.call("PUT", "kv/a", {"value": "changed"}),
         outside.call("POST", LOGIN, {"password": "secret"}),
     ):
-        assert reply.status == 503 and "finish the upgrade" in reply.body["errors"][0]
+        assert reply.status == 503
+        assert "finish the upgrade" in reply.body["errors"][0]

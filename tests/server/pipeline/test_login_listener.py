@@ -95,7 +95,8 @@ async def test_help_and_wrapping_are_not_served(server):
 async def test_a_sealed_server_reports_its_status_but_cannot_be_unsealed(server):
     await server.seal()
     status = (await outside(server, "read", "sys/seal-status")).data
-    assert status["sealed"] and status["login_listener"]
+    assert status["sealed"]
+    assert status["login_listener"]
     assert "login_listener" not in (await server.call("read", "sys/seal-status")).data
     with pytest.raises(PermissionDenied, match="login listener"):
         await outside(server, "update", "sys/unseal", {"key": server.keys[0]})

@@ -225,7 +225,7 @@ async def test_the_configuration_has_rules_for_a_method_and_for_all():
 
 
 async def test_memory_is_bounded_and_a_flood_of_names_unlocks_no_user(server, monkeypatch):
-    monkeypatch.setattr(lockout, "_MAX_UNKNOWN_NAMES", 3)
+    monkeypatch.setattr(lockout, "MAX_UNKNOWN_NAMES", 3)
     await fail(server, 5)
     for number in range(10):
         await fail(server, 1, f"nobody-{number}")
@@ -408,7 +408,7 @@ async def test_spaces_and_accents_do_not_give_more_guesses():
 
 
 async def test_a_flood_of_names_does_not_fill_the_store(server, monkeypatch):
-    monkeypatch.setattr(lockout, "_MAX_UNKNOWN_NAMES", 2)
+    monkeypatch.setattr(lockout, "MAX_UNKNOWN_NAMES", 2)
     for number in range(5):
         await fail(server, 5, f"nobody-{number}")
     assert len(await records(server)) == 2

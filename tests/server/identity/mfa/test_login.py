@@ -158,6 +158,42 @@ async def test_wrong_codes_are_counted_and_then_none_is_accepted_for_a_period(se
     assert (await server.validate(request, server.code(app))).auth["client_token"]
 
 
+async def guess(server, message="incorrect"):
+    with pytest.raises(PermissionDenied, match=message):
+        await server.validate(await server.begin(), "000000")
+
+
+async def test_the_delay_after_wrong_codes_doubles_up_to_an_hour(server):
+    app = await server.app()
+    await server.enforce()
+    for _ in range(4):
+        await guess(server)
+        server.clock.advance(3600)  # Pauses do not earn new guesses.
+    for delay in (30, 60, 120, 240, 480, 960, 1920, 3600, 3600):
+        await guess(server)
+        await guess(server, f"try again in {delay} seconds")
+        server.clock.advance(delay - 1)
+        await guess(server, "try again in 1 seconds")
+        server.clock.advance(1)
+    await server.validate(await server.begin(), server.code(app))
+    for _ in range(5):
+        await guess(server)
+
+
+async def test_wrong_codes_are_forgotten_after_a_day_or_with_their_authenticator(server):
+    await server.app()
+    await server.enforce()
+    for seconds_later in (86400, 0):
+        for _ in range(5):
+            await guess(server)
+        server.clock.advance(seconds_later)
+    await server.call(
+        "update", "identity/mfa/method/totp/admin-destroy", {"method_id": server.method, "entity_id": server.ann}
+    )
+    app = await server.app()
+    assert (await server.validate(await server.begin(), server.code(app))).auth["client_token"]
+
+
 @pytest.mark.advisory("HCSEC-2025-19", "CVE-2025-6015", "CVE-2025-55003")
 @pytest.mark.parametrize("spelling", [" {}", "{} ", "{}\n", "+{}", "0{}", "passcode={}"])
 async def test_a_used_code_is_not_accepted_in_another_spelling(server, spelling):

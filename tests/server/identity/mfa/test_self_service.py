@@ -105,10 +105,10 @@ async def test_changes_require_the_current_code_and_attempts_are_limited(server,
     app, codes = await enable(server, token)
     key = (await server.call("update", SELF + "generate", token=token)).data["key"]
     new = {"key": key, "code": server.code(Totp(key))} if operation == "enable" else {}
-    for code in ("", server.code(app, -1), *["aaaa-aaaa-aaaa-aaaa"] * 4, codes[0]):
-        with pytest.raises(InvalidRequest, match="current_code"):
+    for code in ("", server.code(app, -1), *["aaaa-aaaa-aaaa-aaaa"] * 4, server.code(app, 1)):
+        with pytest.raises(InvalidRequest, match="current_code") as denial:
             await server.call("update", SELF + operation, new | {"current_code": code}, token)
-    assert not await logs_in(server, codes[0]), "logins share the limit of attempts"
+    assert "try again in 30 seconds" in str(denial.value)
     server.clock.advance(31)
     assert await logs_in(server, codes[0])
     assert await logs_in(server, server.code(app))
@@ -262,22 +262,25 @@ async def test_a_child_token_cannot_try_codes(server):
     assert await logs_in(server, server.code(app)), "it has not used up the attempts of the user"
 
 
-async def test_a_stolen_token_has_ten_guesses_an_hour(server):
+async def test_the_wrong_codes_of_a_stolen_token_delay_only_its_own_guesses(server):
     token = await session(server)
     app, codes = await enable(server, token)
-    for _ in range(11):  # correct codes do not count
-        renewed = await server.call("update", SELF + "recovery-codes", {"current_code": codes[0]}, token)
-        codes = renewed.data["recovery_codes"]
-    for _ in range(10):
+    for seconds_later in (0, 0, 0, 0, 30, 60, 0):
         with pytest.raises(InvalidRequest, match="incorrect"):
             await server.call("update", SELF + "disable", {"current_code": "000000"}, token)
-        server.clock.advance(31)
-    for _ in range(5):
-        with pytest.raises(InvalidRequest, match="try again in 3600 seconds"):
-            await server.call("update", SELF + "disable", {"current_code": codes[0]}, token)
+        server.clock.advance(seconds_later)
     assert await logs_in(server, server.code(app)), "the token cannot keep the user from logging in"
-    server.clock.advance(3600)
+    with pytest.raises(InvalidRequest, match="try again in 120 seconds"):
+        await server.call("update", SELF + "disable", {"current_code": server.code(app)}, token)
     await server.call("update", SELF + "disable", {"current_code": codes[0]}, token)
+
+
+async def test_a_recovery_code_logs_in_during_a_delay(server):
+    app, codes = await enable(server, await session(server))
+    server.clock.advance(app.period)
+    for code in ["000000"] * 5 + [server.code(app)]:
+        assert not await logs_in(server, code)
+    assert await logs_in(server, codes[0])
 
 
 async def test_a_batch_token_cannot_enroll(server):

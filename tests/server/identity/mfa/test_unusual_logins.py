@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.framework.totp import Totp
 from caveau.server.access.tokens.tokens import TokenEntry
 from caveau.server.identity.mfa import factors, pingid
 from caveau.server.identity.mfa.factors import CredentialVerifier, MfaFailed
 from caveau.server.identity.mfa.proof import NOT_A_DIRECT_LOGIN
+from caveau.server.identity.store.mfa_records import Secret, TotpSettings
 from caveau.tests.server.damaging import forget
 from caveau.tests.server.identity.mfa.test_methods import DUO
 from caveau.tests.server.identity.mfa.test_self_service import SELF, session, status
@@ -79,12 +81,14 @@ async def test_only_one_of_two_concurrent_validations_gets_a_token(server, monke
 async def test_pruning_the_attempt_counters_keeps_those_that_still_apply(server, monkeypatch):
     monkeypatch.setattr(factors, "_PRUNE_THRESHOLD", 1)
     state = server.tenant.namespaces.mfa_state.factors
-    state.count_attempt(("phone", "ann"), 1, 30)
-    state.count_attempt(("phone", "bob"), 1, 300)
-    server.clock.advance(60)
+    settings, secret = TotpSettings(max_validation_attempts=1), Secret(Totp("A" * 32))
+    for name, seconds_later in (("ann", 86400), ("bob", 0)):
+        with pytest.raises(MfaFailed, match="incorrect"):
+            state.verify_code("phone", settings, name, secret, "wrong")
+        server.clock.advance(seconds_later)
     with pytest.raises(MfaFailed, match="maximum TOTP validation attempts"):
-        state.count_attempt(("phone", "bob"), 1, 300)
-    assert list(state.attempts) == [("phone", "bob")]
+        state.verify_code("phone", settings, "bob", secret, "wrong")
+    assert list(state.attempts) == [("phone", "bob", "login")]
 
 
 async def test_a_login_without_an_entity_is_not_sent_to_a_provider(server):

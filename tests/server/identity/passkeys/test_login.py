@@ -237,3 +237,14 @@ async def test_the_audit_log_names_the_account_but_not_the_token(server, tmp_pat
     logins = {entry["request"]["path"]: entry["response"]["auth"]["entity_id"] for entry in responses[-2:]}
     assert logins == {"auth/userpass/login/ann": server.ann, "identity/passkey/login": server.ann}
     assert token not in text
+
+
+async def test_wrong_passwords_at_a_login_listener_never_block_a_passkey(server):
+    device = await server.add_passkey()
+    outside = {"login_listener": True, "remote_address": "192.0.2.1"}
+    for name in ["ann"] * 5 + [f"user{number}" for number in range(15)]:
+        with pytest.raises(InvalidRequest):
+            await server.call("update", f"auth/userpass/login/{name}", {"password": "wrong"}, "", **outside)
+    with pytest.raises(RateLimited):
+        await server.call("update", "auth/userpass/login/ann", {"password": PASSWORD}, "", **outside)
+    assert (await server.passkey_login(device, **outside))["client_token"]

@@ -61,6 +61,7 @@ NOT_DAMAGED = {
     "sys/sent-link": "only describes a wrapping token, and grants nothing: see test_sent_links.py",
     "sys/intent": "lasts for one request to another system",
     "sys/lockout": "ends without a revocation",
+    "sys/login-networks": "only exempts addresses from a lockout, and grants nothing",
     "sys/applied": "has hashes of applied values, and grants nothing",
     "sys/certificate": "has the server's own TLS certificate, and grants nothing",
     "identity/machine-certificates": "a revocation warns if it is damaged: see machines/test_certificates.py",
