@@ -21,6 +21,7 @@ import { finishOidcLogin, isOidcCallback } from "./login/oidc";
 import { currentProviderRequest, isSilent } from "./login/oidc-provider";
 import { renewWhileActive } from "./login/token-renewal";
 import { fetchUserKey } from "./login/user-key";
+import { atLoginListener, OnlyAtHome, WaitingForServer } from "./login-listener";
 import { Menu } from "./menu";
 import { Page } from "./page";
 import { TRUST_ROUTE } from "./pki/trust-instructions";
@@ -42,7 +43,11 @@ export function App(): JSX.Element {
   const [logoutReason, setLogoutReason] = useState("");
   const [pendingMfa, setPendingMfa] = useState<PendingMfaLogin | null>(null);
   const [inOidcCallback, setInOidcCallback] = useState(isOidcCallback());
-  const sealStatus = useQuery(() => get<SealStatus>("sys/seal-status"), []);
+  const sealStatus = useQuery(async () => {
+    const status = await get<SealStatus>("sys/seal-status");
+    atLoginListener.value = Boolean(status.login_listener);
+    return status;
+  }, []);
   useEffect(() => {
     let currentUser = session.token ? fetchUserKey() : Promise.resolve("");
     return session.subscribe(async (reason) => {
@@ -71,6 +76,13 @@ export function App(): JSX.Element {
         .finally(() => setInOidcCallback(false));
     }
   }, [inOidcCallback]);
+  if (atLoginListener.value && (page === TRUST_ROUTE || page === OPEN_LINK_ROUTE)) {
+    return (
+      <main class="narrow">
+        <OnlyAtHome />
+      </main>
+    );
+  }
   if (page === TRUST_ROUTE) return <TrustCaPage mount={path} />;
   if (sealStatus.error && !sealStatus.value) {
     return (
@@ -85,6 +97,7 @@ export function App(): JSX.Element {
         <p role="status">Loading…</p>
       </main>
     );
+  if (atLoginListener.value && sealStatus.value.sealed) return <WaitingForServer reload={sealStatus.reload} />;
   if (!sealStatus.value.initialized) return <InitializePage status={sealStatus.value} onDone={sealStatus.reload} />;
   if (sealStatus.value.sealed)
     return <UnsealPage status={sealStatus.value} error={sealStatus.error} reload={sealStatus.reload} />;

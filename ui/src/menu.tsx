@@ -11,6 +11,7 @@ import { useQuery } from "./components/use-query";
 import { endSessionIfTokenInvalid } from "./denials";
 import { listMounts } from "./engines/mounts";
 import { logOut } from "./login/log-out";
+import { atLoginListener } from "./login-listener";
 import { NamespacePicker } from "./namespace-picker";
 import { findView } from "./page";
 import { focusContent, routeHref } from "./router";
@@ -49,7 +50,7 @@ export function Menu({ page }: { page: string }): JSX.Element {
   // Fallback while the server is unreachable.
   const lastKnownViews = useRef(VIEWS.filter(({ isVisible }) => !isVisible));
   if (views.value) lastKnownViews.current = views.value;
-  const menuViews = lastKnownViews.current;
+  const menuViews = lastKnownViews.current.filter((view) => !atLoginListener.value || view.loginListenerPage);
   const renderLink = ({ name, title, icon: Icon }: View): JSX.Element => (
     <a
       key={name}
@@ -68,7 +69,7 @@ export function Menu({ page }: { page: string }): JSX.Element {
       </a>
       <header class={open ? "places open" : "places"} id="places">
         <Brand />
-        <NamespacePicker />
+        {atLoginListener.value ? null : <NamespacePicker />}
         <nav aria-label="Navigation">
           {MENU_GROUPS.map((group) => {
             const groupViews = menuViews.filter((view) => view.group === group);

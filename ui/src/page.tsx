@@ -1,6 +1,7 @@
 import type { JSX } from "preact";
 import { useLayoutEffect } from "preact/hooks";
 import { setWindowTitle } from "./components/page-title";
+import { atLoginListener, OnlyAtHome } from "./login-listener";
 import type { View } from "./view";
 import { VIEWS } from "./views";
 
@@ -14,6 +15,8 @@ export const findView = (page: string): View =>
 export function Page({ page, path }: { page: string; path: string }): JSX.Element {
   const view = findView(page);
   useLayoutEffect(() => setWindowTitle(view.title), [view.title, page, path]); // runs before `PageTitle` sets its own
+  if (atLoginListener.value)
+    return view.loginListenerPage ? <view.loginListenerPage key={view.name} /> : <OnlyAtHome />;
   const Subpage = view.extraRoutes?.[page] ?? view.subpage;
   return path && Subpage ? (
     <Subpage key={view.keepSubpageMounted && Subpage === view.subpage ? view.name : `${page}/${path}`} path={path} />

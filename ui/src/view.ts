@@ -15,6 +15,8 @@ export interface View {
   icon: LucideIcon;
   group: (typeof MENU_GROUPS)[number];
   page: FunctionComponent;
+  /** The component for a login listener. Without one, the view is not available there. */
+  loginListenerPage?: FunctionComponent;
   /** The component for `#/name/path`. */
   subpage?: FunctionComponent<{ path: string }>;
   /** Whether `subpage` stays mounted when the path changes, instead of being remounted. */

@@ -10,5 +10,6 @@ export const accountView: View = {
   icon: CircleUser,
   group: "",
   page: AccountPage,
+  loginListenerPage: AccountPage,
   isVisible: () => false, // linked from the user's name at the bottom of the menu instead
 };

@@ -10,6 +10,8 @@ export interface SealStatus {
   recovery_seal?: boolean;
   storage_type?: string;
   caveau_version?: string;
+  /** Present only on a login listener. */
+  login_listener?: boolean;
   /** Present only while this node has problems. */
   problem_count?: number;
 }

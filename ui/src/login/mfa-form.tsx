@@ -24,6 +24,11 @@ function toMfaError(error: Error, codes: string[]): Error {
         "left, ask an administrator to remove your authenticator.",
     );
   }
+  const seconds = Number(/try again in (\d+) seconds/.exec(error.message)?.[1]);
+  if (seconds) {
+    const delay = seconds > 90 ? `${Math.ceil(seconds / 60)} minutes` : `${seconds} seconds`;
+    return new Error(`Too many wrong codes were entered. Try again in ${delay}, or use a recovery code.`);
+  }
   return new Error(
     codes.length
       ? "This code was not accepted. Wait 30 seconds for the next code, and check that your phone's clock is correct. If you have " +

@@ -14,6 +14,7 @@ import { showToast } from "../components/toast";
 import { useQuery } from "../components/use-query";
 import { fetchPublicAddress, isLoopbackUrl } from "../origin";
 import { trustPageUrl } from "../pki/trust-instructions";
+import { atLoginListener } from "../login-listener";
 import { addressProblem, hasIpAddress, type PasskeyStatus } from "./availability";
 
 export const CONFIG_PATH = "identity/passkey/config";
@@ -21,7 +22,7 @@ const EXAMPLE_NAME = "caveau.home.arpa";
 const HOST_NAME = /^([a-z0-9][a-z0-9-]*\.)*[a-z][a-z0-9-]*$/;
 
 export const mayConfigurePasskeys = async (): Promise<boolean> =>
-  (await fetchCapabilities(CONFIG_PATH))(CONFIG_PATH, "update");
+  !atLoginListener.value && (await fetchCapabilities(CONFIG_PATH))(CONFIG_PATH, "update");
 
 /** Fetch the origin of the OIDC issuer, by default the public address. Without an issuer, it is the page's. */
 async function fetchServerOrigin(): Promise<string> {
