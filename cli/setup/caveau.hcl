@@ -13,7 +13,7 @@ seal "static" {
 listener "tcp" {
 $listener}
 
-# The address of this node. Links, OIDC and passkeys use the public address, which is stored with the data.
+${proxy_listeners}# The address of this node. Links, OIDC and passkeys use the public address, which is stored with the data.
 # To change both, run "caveau setup -new-name=NAME".
 api_addr = $address
 ui       = true

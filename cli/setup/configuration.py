@@ -22,6 +22,7 @@ from ..service_environment import service_environment
 from . import own_files
 from .endpoint import Endpoint
 from .external_certificate import served_files
+from .proxy import format_directives, without_listeners
 from .service import run_tool
 from .site import LOCAL_NAMES, SERVICE_USER, Site, load_config
 
@@ -140,7 +141,8 @@ def render(site: Site, endpoint: Endpoint) -> str:
     return Template(_TEMPLATE.read_text()).substitute(
         data=quote_hcl(site.data),
         key=quote_hcl(f"file://{site.unseal_key}"),
-        listener=_format_directives(directives) + _hsts_directive(endpoint),
+        listener=format_directives(directives) + _hsts_directive(endpoint),
+        proxy_listeners=endpoint.proxy_listeners.render(endpoint.port),
         metadata=", ".join(f"{name} = {quote_hcl(value)}" for name, value in endpoint.metadata.items()),
         names=", ".join(map(quote_hcl, site.names)),
         domains=", ".join(map(quote_hcl, domains)),
@@ -176,7 +178,10 @@ def with_endpoint(site: Site, new: Endpoint) -> str:
         kept = kept.replace(_NO_HSTS, "").replace(_OLD_NO_HSTS, "")
         if "custom_response_headers" not in kept:  # The owner's own headers stay as they are.
             kept += _hsts_directive(new)
-    return text[: listener.start(1)] + kept + _format_directives(directives) + text[listener.end(1) :]
+    rest = text[listener.end() :]
+    if (old.port, old.proxy_listeners) != (new.port, new.proxy_listeners):
+        rest = "\n\n" + new.proxy_listeners.render(new.port) + without_listeners(rest).lstrip("\n")
+    return text[: listener.start(1)] + kept + format_directives(directives) + "}" + rest
 
 
 def remove_certificate_names(site: Site, names: Iterable[str]) -> bool:
@@ -215,11 +220,6 @@ def _tls_directives(site: Site, endpoint: Endpoint) -> dict[str, str]:
         return {name: quote_hcl(path) for name, path in served_files(site, endpoint.certificate)._asdict().items()}
     names = ", ".join(map(quote_hcl, dict.fromkeys((*LOCAL_NAMES, *site.names))))
     return {"tls_acme_domains": f"[{names}]", "tls_acme_ca_directory": '"pki"'}
-
-
-def _format_directives(directives: dict[str, str]) -> str:
-    width = max(map(len, directives))
-    return "".join(f"  {name:<{width}} = {value}\n" for name, value in directives.items())
 
 
 def quote_hcl(value: Path | str) -> str:

@@ -11,8 +11,9 @@ from ...common.errors import InvalidRequest
 from .. import terminal
 from ..errors import CommandError
 from ..flags import Flags
-from . import external_certificate
+from . import external_certificate, proxy
 from .external_certificate import CertificateFiles
+from .proxy import ProxyListeners
 from .site import Site, authority, check_name, load_config
 
 _TLS_FLAGS = ("private-ca", "proxy", "tls-cert-file")
@@ -27,6 +28,7 @@ class Endpoint(NamedTuple):
     port: int
     certificate: CertificateFiles | None = None
     behind_proxy: bool = False
+    proxy_listeners: ProxyListeners = ProxyListeners()
 
     @classmethod
     def from_config(cls, site: Site) -> Endpoint:
@@ -39,7 +41,8 @@ class Endpoint(NamedTuple):
             )
         port = listener.address.rpartition(":")[2]
         url = config.api_addr.rstrip("/") or site.address
-        return cls(url, int(port) if port.isdecimal() else site.port, files, listener.tls_disable)
+        further = ProxyListeners.from_config(site.config_file.read_text(errors="replace"))
+        return cls(url, int(port) if port.isdecimal() else site.port, files, listener.tls_disable, further)
 
     @classmethod
     def from_metadata(cls, url: str, metadata: Mapping[str, str], default_port: int) -> Endpoint:
@@ -47,13 +50,17 @@ class Endpoint(NamedTuple):
         port = metadata.get("port") or str(urlsplit(url).port)
         is_usable = port.isdecimal() and len(port) < 6 and 1024 <= int(port) < 65535
         files = CertificateFiles(metadata.get("tls_cert_file", ""), metadata.get("tls_key_file", ""))
-        return cls(url, int(port) if is_usable else default_port, files if all(files) else None, "proxy" in metadata)
+        endpoint = cls(url, int(port) if is_usable else default_port, files if all(files) else None)
+        if "proxy" not in metadata:
+            return endpoint
+        return endpoint._replace(behind_proxy=True, proxy_listeners=ProxyListeners.from_metadata(metadata))
 
     @property
     def metadata(self) -> dict[str, str]:
         """What is stored with the public address, so that a restore can write the same listener."""
         files = self.certificate._asdict() if self.certificate else {}
-        return {"port": str(self.port), **files, **({"proxy": "true"} if self.behind_proxy else {})}
+        behind_proxy = {"proxy": "true", **self.proxy_listeners.metadata} if self.behind_proxy else {}
+        return {"port": str(self.port), **files, **behind_proxy}
 
     @property
     def host(self) -> str:
@@ -65,7 +72,7 @@ class Endpoint(NamedTuple):
 
     def describe(self) -> str:
         if self.behind_proxy:
-            return f"{self.url}, behind a reverse proxy that forwards to http://127.0.0.1:{self.port}"
+            return f"{self.url}, behind a reverse proxy that forwards to {self.proxy_listeners.describe(self.port)}"
         if self.certificate:
             return f"{self.url}, with the certificate in {self.certificate.tls_cert_file}"
         return f"{self.url}, with a self-issued certificate"
@@ -74,8 +81,9 @@ class Endpoint(NamedTuple):
         """Apply the flags, of which ``-name`` and ``-port`` are only for a new machine. Raises CommandError."""
         name = requested_name(flags, is_new=is_new).lower()
         port = flags.get_int("port") if is_new and flags.is_set("port") and flags.get_int("port") else self.port
-        if proxy := flags.get_string("proxy"):
-            return Endpoint(_parse_proxy_url(proxy), port, behind_proxy=True)
+        if proxy_url := flags.get_string("proxy"):
+            further = self.proxy_listeners.with_flags(flags, port)
+            return Endpoint(_parse_proxy_url(proxy_url), port, behind_proxy=True, proxy_listeners=further)
         if self.behind_proxy and not selects_tls(flags):
             url = urlsplit(self.url)
             return self._replace(url=url._replace(netloc=authority(name or self.host, url.port)).geturl(), port=port)
@@ -99,6 +107,8 @@ def check_flags(flags: Flags) -> None:
         raise CommandError("Use only one of -tls-cert-file, -proxy and -private-ca", 1)
     if flags.get_string("proxy") and flags.get_string("new-name"):
         raise CommandError("-proxy already sets the host name: omit -new-name", 1)
+    if not flags.get_string("proxy") and any(map(flags.is_set, proxy.FLAGS)):
+        raise CommandError("-proxy-container and -login-listener need -proxy=URL", 1)
 
 
 def selects_tls(flags: Flags) -> bool:

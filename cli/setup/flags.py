@@ -23,6 +23,12 @@ FLAGS = (
         "token, and list the secrets that you must replace yourself.",
     ),
     Flag(
+        "login-listener",
+        "bool",
+        "With -proxy, add a listener for visitors from the internet, which serves only logins and each user's own "
+        "account. Its port is two above the server's. -login-listener=false removes it.",
+    ),
+    Flag(
         "name",
         "strings",
         "Host name or IP address at which clients reach this machine. May be repeated. Defaults to the "
@@ -59,6 +65,14 @@ FLAGS = (
         "Run behind a reverse proxy on this machine that terminates TLS at this URL, such as "
         "https://caveau.example.com. The server then listens only on 127.0.0.1, and trusts X-Forwarded-For.",
         placeholder="url",
+    ),
+    Flag(
+        "proxy-container",
+        "string",
+        "With -proxy, the fixed address of a proxy in a Docker bridge network, with the network's prefix length, such "
+        "as 172.30.0.2/24. The server also listens on the network's first address, for that container only. The "
+        "network need not exist yet. An empty value removes this listener.",
+        placeholder="address",
     ),
     Flag(
         "restore",

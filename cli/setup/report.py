@@ -8,12 +8,14 @@ import shutil
 import sys
 from ipaddress import ip_address
 from pathlib import Path
+from textwrap import indent
 from urllib.parse import urlsplit
 
 from ...common.host.files import write_private
 from .. import terminal
 from ..invocation import Invocation
 from . import installation, own_ca
+from .endpoint import Endpoint
 from .local_server import LocalServer
 from .service import Service
 from .site import LOCAL_NAMES, Site, load_config, machine_names
@@ -72,17 +74,25 @@ def shell_exports(site: Site, local_server: LocalServer) -> str:
     return f"unset VAULT_CACERT; export VAULT_ADDR={shlex.quote(address)}"
 
 
+def _proxy_advice(site: Site, local_server: LocalServer) -> str:
+    endpoint = Endpoint.from_config(site)
+    listeners = endpoint.proxy_listeners
+    advice = (
+        f"Your reverse proxy must forward to {listeners.describe(endpoint.port)}, and set X-Forwarded-For. "
+        f"In a Caddyfile:\n\n{indent(listeners.caddyfile(local_server.address, endpoint.port), '  ')}"
+    )
+    if listeners.has_login_listener:
+        advice += (
+            "\n\nReplace HOME_SUBNET with your home's own subnets, such as 192.168.1.0/24. Never list all private "
+            "ranges: tunnels and Docker give visitors from the internet a private address."
+        )
+    return advice
+
+
 def _tls_advice(site: Site, local_server: LocalServer) -> str:
     """Return what it takes for other devices to connect without a certificate warning."""
     if local_server.local.startswith("http:"):
-        url = urlsplit(local_server.address)
-        directive = f"reverse_proxy {urlsplit(local_server.local).netloc}"
-        if url.path:
-            directive = f"handle_path {url.path}/* {{\n      {directive}\n    }}"
-        return (
-            f"Your reverse proxy must forward to {local_server.local}, and set X-Forwarded-For. In a Caddyfile:\n\n"
-            f"  {url.netloc} {{\n    {directive}\n  }}"
-        )
+        return _proxy_advice(site, local_server)
     if not (local_server.has_own_certificate or own_ca.has_issued_certificate(site)):
         return "When the certificate is renewed, the server loads it within a minute, without a restart."
     advice = f"Other machines must trust the CA certificate {site.ca_file}."

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import socket
 
 import pytest
 from caveau.cli.errors import CommandError
@@ -14,6 +15,7 @@ from caveau.cli.setup.external_certificate import CertificateFiles
 from caveau.cli.setup.site import Site, load_config
 from caveau.cli.setup.snapshot import SavedAddress
 from caveau.tests.server.conftest import CertificateAuthority
+from caveau.tests.support.peers import free_port
 
 OWN = Endpoint("https://vault.lan:8200", 8200)
 PROXIED = Endpoint("https://a.example.com/sub", 8200, behind_proxy=True)
@@ -57,6 +59,10 @@ def test_the_flags_choose_the_address(choose, before, flags, url):
     ("-proxy=http://a.example.com", "HTTPS URL"),
     ("-proxy=https://a.example.com -private-ca", "only one"),
     ("-proxy=https://a.example.com -new-name=b", "omit -new-name"),
+    ("-login-listener", "need -proxy"),
+    *((f"-proxy=https://a.example.com -proxy-container={address}", "prefix length") for address in (
+        "172.30.0.2", "172.30.0.1/24", "172.30.0.0/24", "8.8.8.8/24", "10.0.0.2/0", "caddy"
+    )),
     ("-new-name=a..lan", "must be a host name"),
 ])  # fmt: skip
 def test_unusable_flags_are_explained(choose, flags, message):
@@ -86,6 +92,36 @@ def test_every_switch_keeps_other_settings_and_only_a_proxy_is_trusted(tmp_path)
             bool(listener.x_forwarded_for_authorized_addrs) == listener.address.startswith("127.") == (new is PROXIED)
         )
         assert listener.response_headers(200) == ({} if new is PROXIED else {"Strict-Transport-Security": ""})
+
+
+def test_the_proxys_listeners_follow_the_flags_and_survive_a_restore(choose, tmp_path):
+    port = free_port() - 2
+    site, proxy = Site(tmp_path, tmp_path, False, ("vault.lan",), port), "-proxy=https://a.example.com"
+    full, login = (
+        (f"172.30.0.1:{port}", "default", "172.30.0.2/32"),
+        (f"172.30.0.1:{port + 2}", "login", "172.30.0.2/32"),
+    )
+    endpoint = choose(OWN._replace(port=port), f"{proxy} -proxy-container=172.30.0.2/24")
+    site.config_file.write_text(configuration.render(site, endpoint))
+    for flags, expected in (
+        (f"{proxy} -login-listener", [full, login]),
+        ("-proxy=https://b.example.com", [full, login]),
+        (f"{proxy} -proxy-container=", [(f"127.0.0.1:{port + 2}", "login", "127.0.0.1/32")]),
+        (f"{proxy} -proxy-container=172.30.0.2/24 -login-listener=false", [full]),
+        ("-private-ca", []),
+    ):
+        assert Endpoint.from_config(site) == endpoint == Endpoint.from_metadata(endpoint.url, endpoint.metadata, 1)
+        endpoint = choose(endpoint, flags)
+        site.config_file.write_text(configuration.with_endpoint(site, endpoint))
+        further = load_config(site).listeners[1:]
+        assert [
+            (each.address, each.role, *map(str, each.x_forwarded_for_authorized_addrs)) for each in further
+        ] == expected
+
+
+def test_a_login_listener_needs_its_port(choose):
+    with socket.create_server(("127.0.0.1", 0)) as other, pytest.raises(CommandError, match="not available"):
+        choose(OWN._replace(port=other.getsockname()[1] - 2), "-proxy=https://a.example.com -login-listener")
 
 
 def test_a_switch_keeps_the_owners_response_headers(tmp_path):
