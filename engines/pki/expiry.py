@@ -1,7 +1,7 @@
 """``config/expiry``: reports the certificates that are about to expire and have no successor.
 
     expiry/names/<digest>/<not before>.<not after>.<serial>    the certificates for a name, oldest first
-    expiry/dismissed/<serial>                                  a certificate whose problem was dismissed
+    expiry/dismissed/<serial>                                  a certificate whose problem was dismissed, or a machine's
 
 The name of a certificate's problem is ``cert/<serial>``. See ``framework/toolkit/expiry.py`` for the other keys.
 """
@@ -134,7 +134,7 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
         if has_been_watched and (leaf := await _load_leaf(storage, CERTIFICATES + serial)):
             for folder in leaf.index_folders:
                 storage.delete(folder + leaf.index_entry)
-            storage.delete(_DISMISSED + serial)
+        storage.delete(_DISMISSED + serial)
         storage.delete(CERTIFICATES + serial)
 
     async def due(self, storage: View, id: str) -> None:

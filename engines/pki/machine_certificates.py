@@ -13,6 +13,7 @@ from .constraints import violations_by_issuer
 from .issuance import IssuanceBase, IssuedCertificate, RequestedValidity
 from .names import Names
 from .role_fields import RoleFields
+from .store import CERTIFICATES, storage_name
 
 # Without ClientAuth, the certificate cannot log in.
 _ROLE: Final = RoleFields(
@@ -35,7 +36,11 @@ class MachineIssuance(IssuanceBase):
         issuer, _ = (await self.authorities(storage)).signer(DEFAULT, now)
         validity = RequestedValidity(ttl=max(min(ttl, int(issuer.expires_at - now) - 1), 1))
         requested = Names(common_name=names[0], hosts=tuple(names))
-        return await self.sign(storage, requested, key.public_key(), _ROLE, DEFAULT, validity), key_pem(key).decode()
+        issued = await self.sign(storage, requested, key.public_key(), _ROLE, DEFAULT, validity)
+        # The machine's status reports a late renewal, and knows whether any project still uses the certificate. It
+        # still counts as the successor of one that the service had before.
+        await self.dismiss_expiry(storage, CERTIFICATES + storage_name(issued.serial))
+        return issued, key_pem(key).decode()
 
     async def is_withdrawn(self, storage: ReadView, serial: str, issuer_id: str) -> bool:
         """Return whether a certificate or its issuer is revoked or gone."""

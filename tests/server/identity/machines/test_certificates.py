@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied
+from caveau.server.config import ListenerConfig
 from caveau.server.identity.credentials import machine_certificates
 from caveau.server.identity.credentials.credentials import KINDS, Event
 from caveau.server.identity.machines import certificate_name_routes, certificate_names
@@ -22,6 +25,7 @@ from caveau.tests.server.identity.machines.test_routes import (
     token_without,
 )
 from caveau.tests.server.lockdown.test_lockdown import lock_down
+from caveau.tests.server.problems.test_expiry import listed
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 from cryptography.x509.oid import ExtendedKeyUsageOID
@@ -424,3 +428,24 @@ async def test_invalid_requests_are_rejected(server, host, monkeypatch):
     for value in ([], {WIKI: "1"}, {"a" * 5000: 1}):
         with pytest.raises(InvalidRequest):
             await host.post(REPORT, host="a", projects={"/a": {"certificates": value}})
+
+
+async def test_only_the_machines_status_reports_a_late_renewal(server, host):
+    await server.call("update", "pki/config/expiry", {"enabled": True})
+    await server.call("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "28d"})
+    for name in (WIKI, GIT):  # The host takes over the first, and nobody renews the second.
+        forgotten = (await server.call("update", "pki/issue/any", {"common_name": name})).data["serial_number"]
+    server.clock.advance(DAY)
+    await host.issue()
+    await host.issue(LDAP)
+    await tune(server, certificates=[WIKI])
+    assert await listed(server, 28) == ["pki/cert/" + forgotten.replace(":", "-")]
+
+
+async def test_the_default_mount_is_the_listeners(server):
+    await add_ca(server, "lab")
+    listener = ListenerConfig(tls_acme_domains=("vault.lan",), tls_acme_ca_directory="lab")
+    server.core.config = replace(server.core.config, listeners=(listener,))
+    with pytest.raises(InvalidRequest, match="name of this server"):
+        await Host(server).join(names=["vault.home.arpa"])
+    assert leaf(await (await Host(server).join()).issue()).issuer.rfc4514_string() == "CN=CA lab"
