@@ -45,18 +45,21 @@ class Lego:
         trust = ssl.create_default_context(cafile=authority.pem)
         with urllib.request.urlopen(f"https://127.0.0.1:{management}/roots/0", context=trust) as response:
             self.root = response.read().decode()
-        self._environment = clean_environment(home) | {
+        self.environment = clean_environment(home) | {
             "LEGO_CA_CERTIFICATES": str(authority.pem), "EXEC_PATH": str(home / "hook"), "EXEC_POLLING_INTERVAL": "1",
         }  # fmt: skip
+        self.options = [
+            f"--server=https://127.0.0.1:{acme}/dir", "--dns=exec", f"--dns.resolvers=127.0.0.1:{dns}",
+            "--dns.disable-cp",
+        ]  # fmt: skip
         self._command = [
-            "lego", f"--path={home}", f"--server=https://127.0.0.1:{acme}/dir", "--email=admin@home.example",
-            "--accept-tos", "--dns=exec", f"--dns.resolvers=127.0.0.1:{dns}", "--dns.disable-cp", "-d", HOST_NAME,
+            "lego", f"--path={home}", "--email=admin@home.example", "--accept-tos", *self.options, "-d", HOST_NAME,
         ]  # fmt: skip
         self.certificate = home / f"certificates/{HOST_NAME}.crt"
         self.flags = [f"-tls-cert-file={self.certificate}", f"-tls-key-file={self.certificate.with_suffix('.key')}"]
 
     def run(self, *arguments: str) -> None:
-        result = subprocess.run([*self._command, *arguments], env=self._environment, capture_output=True, text=True)
+        result = subprocess.run([*self._command, *arguments], env=self.environment, capture_output=True, text=True)
         assert not result.returncode, result.stderr
 
 

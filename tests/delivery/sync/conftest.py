@@ -43,7 +43,8 @@ class Host:
         return output
 
     def join(self, name, folder):
-        code = self.caveau("machine", "add", "-field=join_code", f"-read={folder}", name)
+        assert main(["machine", "add", "-field=join_code", f"-read={folder}", name]) == 0
+        code = self._capfd.readouterr().out
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr("sys.stdin", io.TextIOWrapper(io.BytesIO(code.encode())))
             self.caveau("machine", "join")

@@ -2,15 +2,21 @@
 
 from __future__ import annotations
 
+import contextlib
+import itertools
 import json
 import ssl
+import subprocess
+import sys
 import time
 from pathlib import Path
 
 import pytest
 from caveau.delivery.sync.passes import Syncer
 from caveau.delivery.sync.state import Record
-from caveau.tests.delivery.sync.conftest import runs
+from caveau.tests.delivery.sync.conftest import Host, runs
+from caveau.tests.delivery.sync.test_interruptions import KILLED_SYNC
+from caveau.tests.support.installation import RAFT, Nodes
 from cryptography import x509
 
 pytestmark = pytest.mark.heavy
@@ -170,3 +176,45 @@ def test_a_machine_stores_a_secret_without_a_token_or_address(host, monkeypatch)
         "key": "2",
     }
     assert len(json.loads(host.caveau("list", "-format=json", "auth/token/accessors"))) == 1
+
+
+@pytest.mark.long
+def test_a_kill_at_any_step_of_a_renewal_is_repaired(host):
+    host.sync(*ADD[:2], "-command=sh -c 'cat tls.crt tls.key >loaded'")
+    replaced = set()
+    for step in itertools.count():
+        old, files = serial(), {name: Path(name).read_text() for name in ("tls.crt", "tls.key")}
+        revoke(host)
+        if not subprocess.run([sys.executable, "-c", KILLED_SYNC, str(step)]).returncode:
+            break
+        replaced.add(sum(Path(name).read_text() != text for name, text in files.items()))
+        for is_down in (True, False):
+            with host.server.failing() if is_down else contextlib.nullcontext():
+                host.sync(code=2 * is_down)
+            assert serial()
+            assert Path("loaded").read_text() == Path("tls.crt").read_text() + Path("tls.key").read_text()
+        assert (serial() != old, host.statuses(), list(Path().glob(".caveau*"))) == (True, ["current"], [])
+    assert replaced == {0, 1, 2}
+
+
+@pytest.mark.long
+def test_a_host_in_a_namespace_renews_through_a_standby(tmp_path, monkeypatch, capfd):
+    host = Host(None, capfd)
+    (tmp_path / "app").mkdir()
+    monkeypatch.chdir(tmp_path / "app")
+    monkeypatch.setenv("CAVEAU_MACHINES_DIR", str(tmp_path / "machines"))
+    with Nodes(tmp_path, RAFT) as nodes:
+        nodes.start("active").write("sys/namespaces/team", {})
+        standby = nodes.start("standby").server
+        for name, value in {"ADDR": standby.address, "TOKEN": standby.token, "NAMESPACE": "team"}.items():
+            monkeypatch.setenv(f"VAULT_{name}", value)
+        host.caveau("secrets", "enable", "-path=secret", "kv-v2")
+        host.join("nas", "secret/nas/")
+        give_names(host)
+        host.sync(*ADD)
+        first = serial()
+        revoke(host)
+        host.sync()
+        assert (serial() != first, runs(), host.statuses()) == (True, 2, ["current"])
+        host.caveau("machine", "remove", "nas")
+        assert serial() in host.caveau("list", "pki/certs/revoked")
