@@ -10,6 +10,7 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from ...server.apply.api import ApiError
 from ...server.apply.objects import as_written, request_for
 from .authorities import (
     check_ssh_ca,
@@ -279,6 +280,15 @@ async def _copy_pki_feature(servers: ServerPair, mount: Mount, path: str) -> Non
         await servers.copy(path, partial(_to_request, path.replace(mount.path, mount.kind, 1)))
 
 
+async def _copy_pki_expiry(servers: ServerPair, mount: Mount, path: str) -> None:
+    """Skip the setting for Vault and OpenBao, which have no list of problems to report to."""
+    try:
+        await _copy_pki_feature(servers, mount, path)
+    except ApiError as error:
+        if not error.is_unsupported:
+            raise
+
+
 async def _copy_aws_auth_config(servers: ServerPair, mount: Mount) -> None:
     """Copy the certificates and tidy settings of an AWS auth method, which the generic listing misses."""
     names = await servers.list_source(f"{mount.path}/config/certificates")
@@ -300,7 +310,7 @@ _CUSTOM_COPIERS: Final[dict[str, Copy]] = {
     "database/config/{}": _copy_database,
     "pki/config/acme": _copy_pki_feature,
     "pki/config/auto-tidy": _copy_pki_feature,
-    "pki/config/expiry": _copy_pki_feature,
+    "pki/config/expiry": _copy_pki_expiry,
     "pki/config/issuers": copy_pki_default_issuer,
     "ssh/config/ca": check_ssh_ca,
     "ssh/config/issuers": copy_ssh_default_issuer,

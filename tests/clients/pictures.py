@@ -56,7 +56,7 @@ def write_sample_secrets(server: Server) -> None:
         for number in range(3):
             values = {"username": "home", "password": f"{number}", "totp": key, "url": "https://github.com/login"}
             client.write_data("home/data/GitHub", data={"data": values})
-        for name, days in (("GitHub", 24), ("Router", 3)):
+        for name, days in (("GitHub", 24), ("Router", 10)):
             expires = (datetime.now(UTC) + timedelta(days=days)).date().isoformat()
             client.write_data(f"home/metadata/{name}", data={"custom_metadata": {"expires": expires}})
 
