@@ -105,7 +105,7 @@ def sessions(run: Invocation) -> int:
     rows = [
         (
             session["accessor"],
-            session["browser"] or session["display_name"],
+            ", ".join(filter(None, (session["browser"] or session["display_name"], session.get("application")))),
             session["issue_time"],
             session["expire_time"] or "never",
             "yes" if session["current"] else "no",

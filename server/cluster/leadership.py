@@ -378,7 +378,7 @@ class Leadership(Role):
                 request.headers, self._server.current.cluster["cluster_id"]
             )
         ):
-            if self._audit.devices and not self._server.is_public_status(request):
+            if self._audit.devices and not (request.is_gate_check or self._server.is_public_status(request)):
                 self._audit.record_forwarded(namespaces.root, request)
             return _Routing.FORWARD
         await self._switcher.wait_until_ready()

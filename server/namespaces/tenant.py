@@ -38,6 +38,7 @@ from ..identity.credentials.session_revocations import SessionRevocations
 from ..identity.credentials.sessions import Sessions
 from ..identity.login import EntityLogins
 from ..identity.oidc import schedule as oidc_schedule
+from ..identity.store.browsers import log_out_other_user
 from ..identity.store.store import IdentityStore
 from ..mounts.external_keys.external_keys import ExternalKeys
 from ..mounts.external_keys.plugin import Host
@@ -167,6 +168,7 @@ class Tenant:
             lambda: self.current.cluster["cluster_name"],
             self.clock,
             self.metrics,
+            log_out_other_user,
         )
         self.mfa = namespaces.mfa  # shared by all namespaces
         self.mounts = MountTable(

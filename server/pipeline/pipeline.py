@@ -116,8 +116,18 @@ class Pipeline:
             return self._reject_path(request, str(error))
         audit = self._audit
         if audit.devices and not self._is_public_status(request):
+            if request.is_gate_check:
+                return self._audit_if_denied(request)
             return audit.record(self._enter_namespace, self._namespaces.root, request)
         return self._handle_unaudited(request)
+
+    async def _audit_if_denied(self, request: LogicalRequest) -> Response:
+        """Handle a check of the gate, which changes nothing. If it denies a user, repeat it with the audit log."""
+        try:
+            return await self._enter_namespace(request)
+        except PermissionDenied as error:
+            forget_traceback(error)
+        return await self._audit.record(self._enter_namespace, self._namespaces.root, request)
 
     async def _reject_path(self, request: LogicalRequest, problem: str) -> NoReturn:
         await self.audit_rejection(request, problem, is_counted=request.parent is not None)
@@ -427,10 +437,11 @@ def _is_rate_limited(request: LogicalRequest) -> bool:
     """Return whether a request counts against the rate limit quotas.
 
     The subrequests of a read do not, because a search makes one for each result. Neither do those of a request that
-    removes access, which must not fail halfway because its target has used up a quota.
+    removes access, which must not fail halfway because its target has used up a quota. Nor does a check of the gate.
     """
-    parent = request.parent
-    return parent is None or (parent.after_commit is not None and not parent.exempts_subrequests)
+    if (parent := request.parent) is None:
+        return not request.is_gate_check
+    return parent.after_commit is not None and not parent.exempts_subrequests
 
 
 async def _look_up_token(view: View, req: CoreRequest, call: Call) -> Restart | None:

@@ -111,7 +111,18 @@ def _oidc(s: Scope) -> _ByField:
         "tokens": ProviderTokens(tenant.router, tenant.tokens, tenant.identity, tenant.acl, tenant.clock),
         "rotations": Schedule(tenant.expiry, ROTATION_KIND),
         "code_deletions": Schedule(tenant.expiry, CODE_KIND),
+        "proxy_listener_url": lambda: _proxy_listener_url(s),
     }
+
+
+def _proxy_listener_url(s: Scope) -> str:
+    """Return the URL of the last full listener that serves plain HTTP to a trusted proxy, or ""."""
+    urls = [
+        f"http://{listener.address}".replace("//0.0.0.0:", "//127.0.0.1:").replace("//[::]:", "//127.0.0.1:")
+        for listener in s.core.config.listeners
+        if (listener.scheme, listener.role) == ("http", "default") and listener.x_forwarded_for_authorized_addrs
+    ]
+    return urls[-1] if urls else ""
 
 
 def _token_inspection(s: Scope) -> _ByField:

@@ -47,6 +47,7 @@ class Logins:
     _cluster_name: Callable[[], str]
     _clock: Clock
     _metrics: Metrics
+    _on_login: Callable[[CoreRequest, str], Awaitable[None]]  # gets the entity's ID, in the login's transaction
 
     async def issue_token(
         self, req: CoreRequest, response: Response, auth: Auth, profile: Subject | None, role: str, path: str
@@ -97,6 +98,7 @@ class Logins:
             extensions=extensions,
         )
         entry, text = await self._tokens.create(root_view(req), entry)
+        await self._on_login(req, entry.entity_id)
         mark_as_login(root_view(req))
         self.count_token_creation(req, entry)
         response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)

@@ -122,11 +122,17 @@ class LogicalRequest:
     approved: tuple[Factor, ...] = ()  # factors that are satisfied, if the request was held for approval
     also_store: Callable[[View, Response], None] | None = None  # called in the transaction of a request that writes
     parent: ParentRequest | None = None  # set for a subrequest
+    gate: str = ""  # the path after /gate/, if it arrived there
     outcome: Outcome = field(default_factory=Outcome)
     original_path: str = ""  # as the client spelled it, if that is not canonical
     connection: ClientConnection | None = None  # if the request arrived over HTTP
     from_config: bool = False  # whether it is a request of an ``initialize`` block
     login_listener: bool = False  # whether it, or its parent, arrived at a login listener of any node
+
+    @property
+    def is_gate_check(self) -> bool:
+        """Whether a proxy is checking a visitor. One page of an application can cause hundreds of these requests."""
+        return self.op == "read" and bool(self.gate)
 
     @property
     def is_authorized(self) -> bool:

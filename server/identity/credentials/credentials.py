@@ -455,7 +455,7 @@ KINDS: Final = (
         invalid_after={*_ID_REMOVED, Event.LOGGED_OUT, Event.AUTH_DISABLED, Event.REPAIRED},
     ),
     Kind(
-        "OIDC refresh token, with its access tokens",
+        "OIDC refresh token with its access tokens, or login to a protected application",
         "An application that a direct login has authorized",
         revoked_by={*_ALL_SESSIONS, *_LOGIN_REMOVED, *_ID_REMOVED, Event.AUTH_DISABLED, Event.DISABLED, Event.REPAIRED},
         revoke=CredentialRevoker._revoke_refresh_tokens,

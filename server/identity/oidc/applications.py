@@ -49,11 +49,11 @@ class ApplicationRoutes(AssignmentRoutes):
             | await icon_field(req.storage, name, client)
             async for name, client in self.oidc.clients.items(req.storage)
             if client.authorization_code
-            and client.redirect_uris
+            and client.login_redirect_uris
             and (url := _home_url(client))
             and await self.oidc.is_assigned(req.storage, client, identity)
             and (key := await self.oidc.keys.get(req.storage, client.key))
-            and key.allows(client.client_id)
+            and (client.protected_address or key.allows(client.client_id))
             and may_authorize(client.client_id)
         ]
         return {"applications": applications}
@@ -61,6 +61,8 @@ class ApplicationRoutes(AssignmentRoutes):
 
 def _home_url(client: Client) -> str:
     """Return the URL at which users open an application, or "" if it is not a website."""
+    if client.protected_address:
+        return f"{client.protected_address}/"
     for uri in client.post_logout_redirect_uris:  # The web UI stores the address here, with its sub-path.
         if uri.endswith("/") and _ORIGIN.match(uri):
             return uri

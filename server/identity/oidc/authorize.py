@@ -12,7 +12,9 @@ from __future__ import annotations
 
 import hashlib
 import re
+from dataclasses import replace
 
+from ....common.errors import PermissionDenied
 from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Response, read, update
 from ....framework.storage import ReadView
@@ -39,6 +41,10 @@ _CODE_LENGTH = 32
 _CHALLENGE_PATTERN = re.compile(r"[A-Za-z0-9\-._~]{43,128}")  # RFC 7636 section 4.2
 
 
+class _GateDenial(OAuthError):
+    """The user may not log in to a protected application."""
+
+
 class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     @read("oidc/provider/{name}/authorize", writes=True, login_listener=True)
     @update("oidc/provider/{name}/authorize", login_listener=True)
@@ -49,10 +55,18 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             provider, client = await self._validate_request(req, p)
             code = await self._authorize(req, p, provider, client)
         except OAuthError as error:
-            return error.response(fields={"state": p.state, **issuer})
-        raw_code = random_id(_CODE_LENGTH)
+            response = error.response(fields={"state": p.state, **issuer})
+            if isinstance(error, _GateDenial):  # The audit log shows a denial only if it is raised.
+                denial = PermissionDenied(f"permission denied: {error}")
+                denial.response = response
+                raise denial from None
+            return response
+        raw_code, headers = random_id(_CODE_LENGTH), dict[str, str]()
+        if client.protected_address:
+            browser_id, headers = await self.tokens.claim_browser(req)
+            code = replace(code, browser_id=browser_id)
         self.store_code(req, raw_code, code)
-        return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True)
+        return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True, headers=headers)
 
     # The active node creates the login's token, so its clock must also date the challenge.
     @update(
@@ -118,7 +132,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         # Checked first, so that the user can switch to an assigned account.
         self._check_interaction(req, p, login, _is_expected_user(p, required.subjects, identity))
         if not await self.oidc.is_assigned(req.storage, client, identity):
+            if client.protected_address:
+                raise _GateDenial("access_denied", f"the user is not assigned to {client.protected_address}")
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
+        if client.protected_address and not req.caller.is_direct_login:  # the cookie would outlast the token
+            raise _GateDenial("access_denied", f"{client.protected_address} needs a service token from a login")
         self._check_challenge(client, p)
         has_auth_time = required.needs_auth_time or "max_age" in p.given or client.uses_extensions
         return Code(
@@ -147,7 +165,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("invalid_client_id", "client with client_id not found")
         if not p.redirect_uri:
             raise OAuthError("invalid_request", "redirect_uri parameter is required")
-        if not is_allowed_redirect(p.redirect_uri, client.redirect_uris):
+        if not is_allowed_redirect(p.redirect_uri, client.login_redirect_uris):
             raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
         return client
 

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
+from urllib.parse import urlsplit
 
 from ....common.errors import InvalidRequest, PermissionDenied, existing
 from ....common.formats.redirect_uris import redirect_mistake
@@ -19,6 +20,7 @@ from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.entry import random_id
+from ...config.public_address import parse_url
 from .base import Name, OidcEngine, check_unused, requested_changes
 from .icons import icon_field, set_icon
 from .keys import KeyRoutes
@@ -45,7 +47,8 @@ class ClientRoutes(KeyRoutes):
     async def read_oidc_client(self, req: CoreRequest, p: Name) -> dict[str, Any]:
         """Read a client, including its secret."""
         client = existing(await self.oidc.clients.get(req.storage, p.name))
-        secret = {"client_secret": client.client_secret} if client.client_type == CONFIDENTIAL else {}
+        has_secret = client.client_type == CONFIDENTIAL and not client.protected_address
+        secret = {"client_secret": client.client_secret} if has_secret else {}
         return client.wire() | secret | await icon_field(req.storage, p.name, client)
 
     @update("oidc/client/{name}", exists="oidc_exists")
@@ -65,6 +68,10 @@ class ClientRoutes(KeyRoutes):
                 if updates.get(name, getattr(old, name)) != getattr(old, name):
                     raise InvalidRequest(f"{name} modification is not allowed")
         client = replace(old or Client(), **updates)
+        if old is not None and bool(old.protected_address) != bool(client.protected_address):
+            raise InvalidRequest("protected_address cannot be added or removed: delete the client, and create it again")
+        if client.protected_address:
+            client = await self._protected_client(req, p.name, client)
         if client.client_type not in (CONFIDENTIAL, PUBLIC):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
@@ -100,6 +107,30 @@ class ClientRoutes(KeyRoutes):
         if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
         return Response(warnings=[*ignored, *map(Advice, warnings[:_MAX_WARNINGS])]) if warnings or ignored else None
+
+    async def _protected_client(self, req: CoreRequest, name: str, client: Client) -> Client:
+        """Validate the client of a protected application, and return it with its address as a browser spells it."""
+        address = client.protected_address.strip().lower().removesuffix("/").removesuffix(":443")
+        try:
+            url = urlsplit(parse_url(address))
+        except InvalidRequest:
+            url = urlsplit("")
+        if url.scheme != "https" or url.path:
+            raise InvalidRequest(
+                "protected_address must be an HTTPS URL without a path, such as https://app.example.com"
+            )
+        if client.redirect_uris or client.client_credentials or client.refresh_token_ttl:
+            raise InvalidRequest(
+                "a client with a protected_address gets no tokens, so it cannot have redirect_uris, client_credentials "
+                "or refresh_token_ttl"
+            )
+        async for other_name, other in self.oidc.clients.items(req.storage):
+            if other_name != name and urlsplit(other.protected_address).hostname == url.hostname:
+                raise InvalidRequest(
+                    "another protected application has this host name. Each needs its own, because browsers send "
+                    "cookies to all ports of a host"
+                )
+        return replace(client, protected_address=url.geturl())
 
     async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""
@@ -158,9 +189,9 @@ class ClientRoutes(KeyRoutes):
 
 def _client_warnings(client: Client) -> Iterator[str]:
     """Yield the reasons why logins to this client are likely to fail."""
-    if client.authorization_code and client.redirect_uris and not client.assignments:
+    if client.authorization_code and client.login_redirect_uris and not client.assignments:
         yield "No user can log in, because assignments is empty. To allow all users, set assignments=allow_all."
-    if client.assignments and not client.redirect_uris and not client.client_credentials:
+    if client.assignments and not client.login_redirect_uris and not client.client_credentials:
         yield "No user can log in, because redirect_uris is empty."
     if any("#" in uri for uri in client.redirect_uris):
         yield "redirect_uris: OAuth does not allow a fragment (#) in a redirect URI."

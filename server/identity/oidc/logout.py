@@ -77,7 +77,7 @@ class LogoutRoutes(ProviderRoutes):
         session = req.token and (await self.tokens.login_token(req, req.token)).key
         return {
             "current_session": bool(session and p.sid.isascii() and hmac.compare_digest(p.sid, session_id(session))),
-            "logged_in": req.token is not None,
+            "logged_in": req.token is not None or self.tokens.has_browser_id(req),
             "redirect_allowed": client is not None
             and is_allowed_redirect(p.post_logout_redirect_uri, client.post_logout_redirect_uris),
         }

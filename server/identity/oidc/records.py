@@ -20,10 +20,12 @@ from ....framework.toolkit.folder import Folder
 from ....framework.vault_types import no_problem
 from ....framework.wire import SECONDS
 from ..store.records import Profile
+from ..store.refresh_grants import RefreshGrant
 from .signing import KeyPair
 
 DAY = 86400
 ANY = "*"
+GATE_PROVIDER = "default"  # through which users log in to protected applications
 
 
 @record_class(frozen=True, slots=True)
@@ -122,6 +124,10 @@ class Client(Settings):
             "If true, the client can obtain its own tokens with the client credentials flow.", vault_check=no_problem
         ),
     ] = False
+    protected_address: Annotated[str, Field(
+        "For an application without a login of its own: its address, as https://HOST. A reverse proxy then checks each "
+        "request at /gate/NAME, and the client gets no tokens. It cannot be added or removed later.",
+    )] = later_field("")  # fmt: skip
     # A node can safely ignore the following fields, because it then issues and reveals less.
     standard_scopes: Annotated[
         bool, Field("If true, the client can request the built-in scopes profile, email and groups.")
@@ -146,11 +152,28 @@ class Client(Settings):
     @property
     def uses_extensions(self) -> bool:
         """Whether the client has a setting that Vault lacks. Other clients get exactly Vault's claims and tokens."""
-        return bool(self.standard_scopes or self.refresh_token_ttl or self.post_logout_redirect_uris)
+        return bool(
+            self.standard_scopes or self.refresh_token_ttl or self.post_logout_redirect_uris or self.protected_address
+        )
+
+    @property
+    def gate_callback(self) -> str:
+        return f"{self.protected_address}/.caveau/callback"
+
+    @property
+    def login_redirect_uris(self) -> tuple[str, ...]:
+        return (self.gate_callback,) if self.protected_address else self.redirect_uris
+
+    def has_gate_login(self, grant: RefreshGrant) -> bool:
+        """Return whether a grant is a login to this protected application. The host of a former address still gets
+        its cookies, so they must not work at the new one."""
+        is_at_address = grant.protected_address == self.protected_address
+        return is_at_address and self.is_same(grant.client_id, grant.client_instance)
 
     def wire(self) -> dict[str, Any]:
-        """Omit ``display_name`` unless it is set, so that it does not change the responses for other clients."""
-        return {name: value for name, value in Settings.wire(self).items() if value or name != "display_name"}
+        """Omit two settings unless they are set, so that they do not change the responses for other clients."""
+        optional = ("display_name", "protected_address")
+        return {name: value for name, value in Settings.wire(self).items() if value or name not in optional}
 
     def is_same(self, client_id: str, instance: str) -> bool:
         """Return whether a code or token that records this client ID and instance was issued to this client."""
@@ -194,6 +217,7 @@ class Code(Settings):
     grant_name: str = later_field("")  # set if the code was exchanged for a refresh token
     source: str = later_field("", ignorable=True)  # see ``session.source_token``
     is_delegated: bool = later_field(False, ignorable=True)  # the user's token is not a direct login
+    browser_id: str = later_field("")  # for a protected application; see ``store/browsers.py``
 
 
 class OidcCollections:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from .applications import ApplicationRoutes
+from .gate import GateRoutes
 from .logout import LogoutRoutes
+from .proxy_snippets import ProxySnippetRoutes
 from .roles import RoleRoutes
-from .token import TokenRoutes
 
 
-class OidcRoutes(LogoutRoutes, RoleRoutes, TokenRoutes, ApplicationRoutes):
+class OidcRoutes(LogoutRoutes, RoleRoutes, GateRoutes, ApplicationRoutes, ProxySnippetRoutes):
     """All OIDC routes, which form one route group."""

@@ -22,6 +22,7 @@ from ...access.tokens.entry import ALIAS_METADATA, CREATOR, TokenEntry
 from ...access.tokens.tokens import TokenStore
 from ...mounts.mounts import Router
 from ..accounts import login_alias
+from ..store import browsers
 from ..store.records import Alias, Profile
 from ..store.store import IdentityStore
 from .records import Code
@@ -129,6 +130,30 @@ class ProviderTokens:
         if account and isinstance(mount.engine, StoresAccounts):
             return await mount.engine.has_account(PrefixView(root_view(req), mount.prefix), account)
         return True
+
+    async def browser_name(self, req: CoreRequest, code: Code) -> str:
+        """Return ``TokenEntry.browser`` of the session behind a code."""
+        session = await self._tokens.by_key(root_view(req), code.session)
+        return session.browser if session else ""
+
+    def has_browser_id(self, req: CoreRequest) -> bool:
+        return browsers.browser_of(req) is not None
+
+    async def claim_browser(self, req: CoreRequest) -> tuple[str, dict[str, str]]:
+        """Return the ID of the caller's browser, and the response header that stores it."""
+        browser = await browsers.claim_browser(req)
+        return browser.id, browsers.BROWSER_COOKIE.header(".".join(browser))
+
+    async def log_out_browser(self, req: CoreRequest) -> dict[str, str]:
+        """Revoke the browser's logins to protected applications, and return the response header that deletes its ID."""
+        await browsers.log_out_browser(req)
+        # A request from another site lacks the cookie. Deleting it then would hide the logins from the next logout.
+        return browsers.BROWSER_COOKIE.header("") if self.has_browser_id(req) else {}
+
+    def audit_as(self, req: CoreRequest, user: Profile) -> None:
+        """Name a user in the audit entries of a request that has no token."""
+        if (record := req.logical_request.outcome.audit) is not None:
+            record.token = TokenEntry(namespace=req.namespace.token_id, entity_id=user.id, display_name=user.name)
 
     def new_login_challenge(self, req: CoreRequest, request: Sequence[str]) -> str:
         """Return a signed timestamp for an authorization request. ``request`` has the values that identify the request.

@@ -89,6 +89,8 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
         if provider is None:
             raise OAuthError("invalid_request", "provider not found")
         client = await self._authenticate(req, p)
+        if client.protected_address:
+            raise OAuthError("invalid_client", "a client with a protected_address gets no tokens")
         if not provider.allows(client.client_id):
             raise OAuthError("invalid_client", "client is not authorized to use the provider")
         key = await self.oidc.keys.get(req.storage, client.key)

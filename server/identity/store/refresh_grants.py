@@ -2,11 +2,13 @@
 
 A grant stands for one login of a user to an application, and for all refresh tokens that descend from that login.
 Grants are stored with the entities and not with the OIDC provider, because they are revoked with entities and sessions.
+A grant with a ``protected_address`` stands for a cookie instead of refresh tokens: see ``oidc/gate.py``.
 
     identity/refresh-grant/<entity>/<name>    a RefreshGrant
     identity/refresh-session/<token key>      id of the entity that has grants from this session
 
-An entity has a limited number of grants, and each new grant replaces the expired ones, so no timer deletes them.
+An entity has a limited number of grants of each of these two kinds. Each new grant replaces the expired ones, so no
+timer deletes them.
 """
 
 from __future__ import annotations
@@ -46,6 +48,10 @@ class RefreshGrant(StoredRecord):
     previous_token_hash: str = ""
     account: tuple[str, ...] = later_field((), ignorable=True)  # see ``StoresAccounts``
     alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
+    # A node that does not know these fields can only revoke such a grant.
+    protected_address: str = later_field("", ignorable=True)
+    browser_id: str = later_field("", ignorable=True)  # see ``browsers.py``
+    browser: str = later_field("", ignorable=True)  # as in ``TokenEntry``
 
 
 class RefreshGrants:
@@ -66,8 +72,13 @@ class RefreshGrants:
         view.delete(self._folder(entity_id) + name)
 
     async def add(self, view: View, entity_id: str, name: str, grant: RefreshGrant, now: float) -> None:
-        """Store a new grant. Deletes the entity's expired grants and, at the limit, the least recently used one."""
-        grants = await self._items(view, entity_id)
+        """Store a new grant. Of the entity's grants of the same kind, this deletes the expired ones and, at the limit,
+        the one that was issued or refreshed longest ago."""
+        grants = {
+            other_name: other
+            for other_name, other in (await self._items(view, entity_id)).items()
+            if bool(other.protected_address) == bool(grant.protected_address)
+        }
         unexpired = [other for other in grants if grants[other].expire_time > now]
         unexpired.sort(key=lambda other: grants[other].rotation_time, reverse=True)
         for other in grants.keys() - unexpired[: MAX_GRANTS_PER_ENTITY - 1]:
@@ -81,6 +92,11 @@ class RefreshGrants:
             grant = await self.get(IntactView(view), entity_id, name)
             if grant is None or where(grant):
                 self.delete(view, entity_id, name)
+
+    async def gate_logins(self, view: ReadView, entity_id: str, now: float) -> dict[str, RefreshGrant]:
+        """Return the unexpired and intact logins of an entity to protected applications, by name."""
+        grants = await self._items(IntactView(view), entity_id)
+        return {name: grant for name, grant in grants.items() if grant.protected_address and grant.expire_time > now}
 
     async def holders(self, view: ReadView) -> list[str]:
         return [folder.removesuffix("/") for folder in await view.list(f"{self._prefix}identity/refresh-grant/")]

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Annotated, Final
 
 from ....common.clock import rfc3339
@@ -17,9 +17,12 @@ from ..base import EntityId
 from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from ..credentials.sessions import Scope, Sessions
 from ..store.records import Entity
+from ..store.refresh_grants import RefreshGrant
 from ..store.store import IdentityStore
 
 _MAX_LISTED_SESSIONS: Final = 1000
+_GATE_ACCESSOR_PREFIX: Final = "app-"
+_GATE_ACCESSOR_DIGITS: Final = 20
 
 
 class RevokeParams(Params):
@@ -39,7 +42,7 @@ class SessionRoutes(RouteGroup):
 
     @read("self/sessions", any_token=True, own_account=True, node="active", not_in_vault=True, login_listener=True)
     async def list_own_sessions(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the sessions of the caller's entity, newest first.
+        """List the sessions of the caller's entity, newest first, and then its logins to protected applications.
 
         The default policy does not allow this, because machines that share an entity could then revoke each other's
         tokens. To let users manage their sessions from every auth method, allow read here and update on
@@ -47,7 +50,8 @@ class SessionRoutes(RouteGroup):
         """
         entity, mounts = await self._authorize_own_sessions(req, "list", "sys/leases/lookup/{login}/")
         scopes = await self.sessions.scopes(req, entity, mounts, damaged := set[str]())
-        return await self._sessions_response(req, scopes, await self.sessions.of(scopes), damaged)
+        logins = await self._gate_logins(req, entity, mounts)
+        return await self._sessions_response(req, scopes, await self.sessions.of(scopes), logins, damaged)
 
     @update("self/sessions/revoke", any_token=True, own_account=True, not_in_vault=True, login_listener=True)
     async def revoke_own_sessions(self, req: CoreRequest, p: RevokeParams) -> Response:
@@ -57,21 +61,21 @@ class SessionRoutes(RouteGroup):
 
     @read("entity/id/{id}/sessions", node="active", not_in_vault=True)
     async def list_entity_sessions(self, req: CoreRequest, p: EntityId) -> Response:
-        """List the sessions of an entity, newest first.
+        """List the sessions of an entity, newest first, and then its logins to protected applications.
 
         The caller must also be allowed to list auth/token/accessors and to use auth/token/lookup-accessor.
         """
         scopes = await self.sessions.scopes(req, await self.identity.entity(req, p.id), None, damaged := set[str]())
         sessions = await self.sessions.of(scopes)
-        subrequests, accessors = Subrequests(req), [session.accessor for session in sessions]
+        logins = await self._gate_logins(req, scopes[0].entity, None)
+        subrequests, accessors = Subrequests(req), [*(session.accessor for session in sessions), *logins]
         listed = await subrequests.send("list", "auth/token/accessors/", handler=constant_handler({"keys": accessors}))
         visible = set(listed.data["keys"])
         sessions = [session for session in sessions if session.accessor in visible]
-        for session in sessions[:_MAX_LISTED_SESSIONS]:
-            await subrequests.send(
-                "update", "auth/token/lookup-accessor", {"accessor": session.accessor}, constant_handler({})
-            )
-        return await self._sessions_response(req, scopes, sessions, damaged)
+        logins = {accessor: login for accessor, login in logins.items() if accessor in visible}
+        for accessor in (*(session.accessor for session in sessions[:_MAX_LISTED_SESSIONS]), *logins):
+            await subrequests.send("update", "auth/token/lookup-accessor", {"accessor": accessor}, constant_handler({}))
+        return await self._sessions_response(req, scopes, sessions, logins, damaged)
 
     @update("entity/id/{id}/sessions/revoke", revokes=True, not_in_vault=True)
     async def revoke_entity_sessions(self, req: CoreRequest, p: EntityRevokeParams) -> Response:
@@ -95,6 +99,7 @@ class SessionRoutes(RouteGroup):
         ``all``."""
         if bool(p.accessor) == p.all:
             raise InvalidRequest("provide either accessor or all=true")
+        logins = await self._gate_logins(req, entity, mounts)
         if p.all:
             revoked = await self.revoker.revoke(req, Event.SESSIONS_REVOKED, entity, mounts, is_own=is_own)
             if not (is_own or revoked.sessions or revoked.keeps_batch):
@@ -105,10 +110,27 @@ class SessionRoutes(RouteGroup):
                     f"{UNTRACKED_NOTICE} Its webhooks, invitations, join codes and join tokens stay valid too."
                 )
             warnings = [*revoked.warnings, *await self._other_login_warnings(req, entity, mounts)]
-            return Response({"revoked_sessions": revoked.sessions, **remaining}, warnings=warnings)
+            count = revoked.sessions + len(logins.keys() - await self._gate_logins(req, entity, mounts))
+            return Response({"revoked_sessions": count, **remaining}, warnings=warnings)
+        if (login := logins.get(p.accessor)) is not None:
+            if not is_own:
+                await self.sessions.authorize(req, [p.accessor])
+            await self.identity.refresh_grants.revoke(self.identity.view(req), entity.id, lambda grant: grant == login)
+            return Response({"revoked_sessions": 1})
         scopes = await self.sessions.scopes(req, entity, mounts, set())
         await self.sessions.revoke(req, scopes, p.accessor, is_own=is_own)
         return Response({"revoked_sessions": 1})
+
+    async def _gate_logins(
+        self, req: CoreRequest, entity: Entity, mounts: Collection[str] | None
+    ) -> dict[str, RefreshGrant]:
+        """Return an entity's logins to protected applications by accessor. ``mounts`` selects auth mounts."""
+        grants = await self.identity.refresh_grants.gate_logins(self.identity.view(req), entity.id, self.clock.time())
+        return {
+            _GATE_ACCESSOR_PREFIX + name[:_GATE_ACCESSOR_DIGITS]: grant
+            for name, grant in grants.items()
+            if (alias := entity.alias(grant.alias_id)) and (mounts is None or alias.mount_accessor in mounts)
+        }
 
     async def _other_login_warnings(
         self, req: CoreRequest, entity: Entity, mounts: Collection[str] | None
@@ -152,7 +174,12 @@ class SessionRoutes(RouteGroup):
         return entity, mounts
 
     async def _sessions_response(
-        self, req: CoreRequest, scopes: Sequence[Scope], sessions: Sequence[TokenEntry], damaged: set[str]
+        self,
+        req: CoreRequest,
+        scopes: Sequence[Scope],
+        sessions: Sequence[TokenEntry],
+        logins: Mapping[str, RefreshGrant],
+        damaged: set[str],
     ) -> Response:
         """Build the response that lists sessions, marking the caller's as current, and the user's webhooks."""
         current = await self.sessions.of_caller(req, scopes)
@@ -168,6 +195,19 @@ class SessionRoutes(RouteGroup):
             }
             for session in sessions[:_MAX_LISTED_SESSIONS]
         ]
+        entries += [
+            {
+                "accessor": accessor,
+                "application": login.protected_address,
+                "browser": login.browser,
+                "current": False,
+                "display_name": scopes[0].entity.name,
+                "expire_time": rfc3339(login.expire_time),
+                "issue_time": rfc3339(login.creation_time),
+                "path": "",
+            }
+            for accessor, login in sorted(logins.items(), key=lambda item: -item[1].creation_time)
+        ]
         warnings = (
             [f"Only the newest {_MAX_LISTED_SESSIONS} sessions are listed."]
             if len(sessions) > _MAX_LISTED_SESSIONS
@@ -176,4 +216,5 @@ class SessionRoutes(RouteGroup):
         if damaged:
             warnings.append("A record of former logins is damaged, so this list may be incomplete.")
         webhooks = self.revoker.webhooks_of(req, scopes[0].entity)
-        return Response({"sessions": entries, "total": len(sessions), "webhooks": webhooks}, warnings=warnings)
+        total = len(sessions) + len(logins)
+        return Response({"sessions": entries, "total": total, "webhooks": webhooks}, warnings=warnings)

@@ -40,6 +40,7 @@ from ...http.forwarded import client_address, client_certificates
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse, build_error_response, redact_fields, redact_json, redacted_fields
+from . import gate
 from .bodies import BodyReader, BodyRejected
 from .cross_origin import check_origin
 from .parsing import OPERATIONS, form_as_query, parse_api_path, parse_form, parse_query, pop_read_operation
@@ -94,6 +95,8 @@ class Edge:
         """Handle an HTTP request and return its response. Errors are returned as responses, never raised."""
         request_id = request_id or new_request_id()
         request.protocol.request_id, request.budgets = request_id, self._core.bodies
+        if request.raw_path.startswith(gate.PREFIX):
+            return await self._handle_gate(request, request_id)
         cors: dict[str, str] = {}
         logical_request: LogicalRequest | None = None
         try:
@@ -149,10 +152,37 @@ class Edge:
         if self._listener.custom_response_headers:
             http_response.headers.update(self._listener.response_headers(http_response.status))
         if self.counts_responses:
-            (
-                self._status_counters.get(http_response.status) or self._create_status_counter(http_response.status)
-            ).value += 1
+            self._count(http_response.status)
         return http_response
+
+    async def _handle_gate(self, request: HttpRequest, request_id: str) -> HttpResponse:
+        """Handle a reverse proxy's check of a visitor. See ``gate.py`` for why it shares so little with the API."""
+        try:
+            target, options = gate.parse(request)
+            self._check_restrictions(target.path, request.headers)
+            self._core.check_available(target.op, target.path)
+            await self._bodies.discard(request)
+            logical_request = gate.restrict(self._build_request(request, target, options, request_id, NOTHING), request)
+            response = await self._core.role.handle(request, logical_request)
+            gate.check_decision(response)
+            http_response = render(response, request_id)
+        except asyncio.CancelledError:
+            if not (seconds := request.protocol.exceeded_timeout):
+                raise
+            http_response = render_timeout(seconds)
+        except Exception as error:
+            http_response = self._render_exception(error, request, request_id, maybe_ui=False)
+            forget_traceback(error)
+        finally:
+            if request.reservation is not None:
+                request.reservation.release()
+        gate.finish(http_response, request)
+        if self.counts_responses:
+            self._count(http_response.status)
+        return http_response
+
+    def _count(self, status: int) -> None:
+        (self._status_counters.get(status) or self._create_status_counter(status)).value += 1
 
     def _create_status_counter(self, status: int) -> Counter:
         labels = {"code": str(status), "type": f"{status // 100}xx"}

@@ -5,9 +5,9 @@ import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { showToast } from "../components/toast";
 import { useDraft } from "../components/use-draft";
-import { addressOf, moveUris, normalizeAddress, parseAddress, withAddress } from "./address";
+import { addressOf, moveUris, normalizeAddress, parseAddress, parseProtectedAddress, withAddress } from "./address";
 import { type Client, clientPath } from "./clients-api";
-import { OTHER } from "./presets";
+import { NO_LOGIN, OTHER } from "./presets";
 
 interface Props {
   name: string;
@@ -68,6 +68,38 @@ export function AddressForm({ name, client, onSaved, onClose }: Props): JSX.Elem
         required
         value={draft.values.uris}
         onValueChange={setUris}
+      />
+    </Form>
+  );
+}
+
+/** Changes the address of an application that a reverse proxy protects. */
+export function ProtectedAddressForm({ name, client, onSaved, onClose }: Props): JSX.Element {
+  const draft = useDraft(
+    { address: addressOf(client) },
+    {
+      read: async () => ({ address: addressOf(await get<Client>(clientPath(name))) }),
+      write: async (_, { address }) =>
+        void (await post(clientPath(name), {
+          protected_address: parseProtectedAddress(address, NO_LOGIN.exampleAddress),
+        })),
+    },
+  );
+  const save = async (): Promise<void> => {
+    await draft.save();
+    showToast("Address saved. Update the proxy's configuration too.");
+    onSaved();
+    onClose();
+  };
+  return (
+    <Form action={save} submitLabel="Save" onCancel={onClose}>
+      <Field
+        label="Address"
+        hint="The URL at which users open the application."
+        autofocus
+        required
+        value={draft.values.address}
+        onValueChange={(address) => draft.set("address", address)}
       />
     </Form>
   );

@@ -5,6 +5,8 @@ import { ADDRESS_PATTERN } from "./presets";
 export interface ClientUris {
   redirect_uris: string[];
   post_logout_redirect_uris: string[];
+  /** Set for an application without a login, which a reverse proxy protects. */
+  protected_address?: string;
 }
 
 const ORIGIN = /^https?:\/\/[^/?#]+/i;
@@ -28,8 +30,17 @@ export function parseAddress(text: string, example: string): string {
   return address;
 }
 
+/** Like `parseAddress`, for an application that a reverse proxy protects. */
+export function parseProtectedAddress(text: string, example: string): string {
+  const address = parseAddress(text, example);
+  if (!/^https:\/\/[^/]+$/.test(address))
+    throw new Error(`The application needs HTTPS and a host name of its own, without a path, such as ${example}.`);
+  return address;
+}
+
 /** Return the address that the server gives to the application's tile, or "" if it has none. */
 export const addressOf = (client: ClientUris): string =>
+  client.protected_address ??
   client.post_logout_redirect_uris.find((uri) => ORIGIN.test(uri) && uri.endsWith("/"))?.slice(0, -1) ??
   client.redirect_uris.map((uri) => ORIGIN.exec(uri)?.[0]).find((origin) => origin && !LOOPBACK_ORIGIN.test(origin)) ??
   "";

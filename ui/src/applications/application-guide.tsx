@@ -11,12 +11,12 @@ import { Steps } from "../components/steps";
 import { useQuery } from "../components/use-query";
 import { NAME_FIELD, requireAbsent, useChanges } from "../guides/changes";
 import { DoneButton } from "../guides/done-button";
-import { parseAddress } from "./address";
+import { parseAddress, parseProtectedAddress } from "./address";
 import { AudienceFields } from "./audience-fields";
 import { type Audience, type Client, clientPath, createApplication, type NewApplication } from "./clients-api";
 import { Instructions } from "./instructions";
 import { MissingClaims } from "./missing-claims";
-import { OTHER, type Preset, PRESETS, redirectUris } from "./presets";
+import { NO_LOGIN, OTHER, type Preset, PRESETS, redirectUris } from "./presets";
 
 const STEPS = [
   ["Application", "Choose the application, and enter its address."],
@@ -72,7 +72,8 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
   const [hasNoSecret, setHasNoSecret] = useState(false);
   const name = editedName ?? preset.name;
   const submit = async (fields: FormData): Promise<void> => {
-    const address = parseAddress(String(fields.get("address")), preset.exampleAddress);
+    const parse = preset === NO_LOGIN ? parseProtectedAddress : parseAddress;
+    const address = parse(String(fields.get("address")), preset.exampleAddress);
     const uris = preset === OTHER ? [String(fields.get("redirect_uri")).trim()] : redirectUris(preset, address);
     await requireAbsent(clientPath(name), `The application ${name}`);
     onDone({ name, preset, address, redirectUris: uris, isPublic: preset === OTHER && hasNoSecret });
@@ -86,7 +87,7 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
         onValueChange={(chosen) => setPreset(PRESETS.find((option) => option.name === chosen) ?? OTHER)}
       />
       <Field
-        label="Client ID"
+        label={preset === NO_LOGIN ? "Name" : "Client ID"}
         hint="To choose what users see, select “Name and icon” on the application's page afterwards."
         value={name}
         onValueChange={setEditedName}
@@ -127,7 +128,7 @@ function LastStep({ name, audience }: { name: string; audience: Audience }): JSX
         {(client) => (
           <>
             <MissingClaims client={client} audience={audience} />
-            <Instructions client={client} />
+            <Instructions name={name} client={client} />
           </>
         )}
       </QueryResult>

@@ -19,7 +19,7 @@ import { GUIDES_ROUTE } from "../guides/guide";
 import { leaveDeletedObject, routeHref } from "../router";
 import { verbatim } from "../translation";
 import { addressOf } from "./address";
-import { AddressForm } from "./address-form";
+import { AddressForm, ProtectedAddressForm } from "./address-form";
 import { AppearanceForm } from "./appearance-form";
 import { AudienceFields } from "./audience-fields";
 import {
@@ -71,7 +71,7 @@ export function ApplicationsPage(): JSX.Element {
             <EmptyState
               icon={AppWindow}
               title="No applications yet"
-              text="Any application that supports OpenID Connect (OIDC) can use Caveau for single sign-on."
+              text="Any application that supports OpenID Connect (OIDC) can use Caveau for single sign-on. With a reverse proxy, so can one that has no login."
             />
           )
         }
@@ -98,7 +98,10 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
               {(close) => <AppearanceForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
             </DialogButton>
             <DialogButton label="Change address" icon={Pencil}>
-              {(close) => <AddressForm name={name} client={loaded.client} onSaved={query.reload} onClose={close} />}
+              {(close) => {
+                const Editor = loaded.client.protected_address ? ProtectedAddressForm : AddressForm;
+                return <Editor name={name} client={loaded.client} onSaved={query.reload} onClose={close} />;
+              }}
             </DialogButton>
           </>
         ) : null}
@@ -114,7 +117,7 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
               )}
             </Card>
             {audience === undefined ? null : <MissingClaims client={client} audience={audience} />}
-            <Instructions client={client} />
+            <Instructions name={name} client={client} />
             {may(path, "delete") ? (
               <ConfirmButton
                 label="Delete application"

@@ -4,7 +4,7 @@ import { ApiError, encodePath, get, nullIfDenied, nullOnStatus, post, remove } f
 import { requireUnchanged } from "../components/unchanged";
 import type { Changes } from "../guides/changes";
 import type { ClientUris } from "./address";
-import { type Preset, SCOPES } from "./presets";
+import { NO_LOGIN, type Preset, SCOPES } from "./presets";
 
 export const APPLICATIONS_ROUTE = "applications";
 export const CLIENTS_PATH = "identity/oidc/client";
@@ -55,16 +55,19 @@ export const createApplication = (changes: Changes, application: NewApplication,
     const { name, preset, address } = application;
     if (audience)
       await changes.create(`the assignment ${assignmentName(name)}`, assignmentPath(name), { group_ids: audience });
-    await changes.create(`the application ${name}`, clientPath(name), {
-      client_id: name,
+    const oidcSettings = {
       client_type: application.isPublic ? "public" : "confidential",
       redirect_uris: application.redirectUris,
       post_logout_redirect_uris: [address, `${address}/`, `${address}/login`],
-      assignments: [audience ? assignmentName(name) : EVERYONE],
       standard_scopes: true,
       id_token_ttl: "1h",
       access_token_ttl: "1h",
       ...preset.settings,
+    };
+    await changes.create(`the application ${name}`, clientPath(name), {
+      client_id: name,
+      assignments: [audience ? assignmentName(name) : EVERYONE],
+      ...(preset === NO_LOGIN ? { protected_address: address } : oidcSettings),
     });
   });
 

@@ -18,21 +18,27 @@ import { isLoopbackUrl } from "../origin";
 import { verbatim } from "../translation";
 import { type Client, type Discovery, fetchDiscovery, PROVIDER_PATH, testLogin } from "./clients-api";
 import { detectPreset, OAUTH2_PROXY, SCOPES } from "./presets";
+import { ProxySnippets } from "./proxy-snippets";
 
 const COOKIE_SECRET_BYTES = 16; // 32 hex digits, which oauth2-proxy accepts as an AES key
 const DEFAULT_UPSTREAM = "http://127.0.0.1:8080/";
 
 /** Shows how to configure the application of an OIDC client, and lets the user test a login. */
-export function Instructions({ client }: { client: Client }): JSX.Element {
+export function Instructions({ name, client }: { name: string; client: Client }): JSX.Element {
   const query = useQuery(fetchDiscovery, []);
+  const address = client.protected_address;
   return (
     <>
-      <Card title="Configure the application">
+      <Card title={address ? "Configure the reverse proxy" : "Configure the application"}>
         <QueryResult query={query}>
           {(discovery) => (
             <>
               <IssuerNotice issuer={discovery.issuer} onChanged={query.reload} />
-              <Configuration client={client} discovery={discovery} />
+              {address ? (
+                <ProxySnippets name={name} address={address} />
+              ) : (
+                <Configuration client={client} discovery={discovery} />
+              )}
             </>
           )}
         </QueryResult>

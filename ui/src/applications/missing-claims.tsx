@@ -10,7 +10,7 @@ import { type Entity, entityDisplayName, isGeneratedEntityName, isMachine } from
 import { ProfileCard } from "../identity/profile";
 import { verbatim } from "../translation";
 import type { Audience, Client } from "./clients-api";
-import { detectPreset, type Preset } from "./presets";
+import { detectPreset, NO_LOGIN, type Preset } from "./presets";
 
 /** Return the users who may log in, among the first MAX_ROWS. Each needs a request, because lists omit metadata. */
 async function fetchUsers(audience: Audience): Promise<{ users: Entity[]; isComplete: boolean }> {
@@ -36,10 +36,10 @@ function describeMissingClaims({ name, metadata }: Entity, preset: Preset): stri
 
 /** Lists the users who may log in to an application but lack a claim that it needs, and lets the user add it. */
 export function MissingClaims({ client, audience }: { client: Client; audience: Audience }): JSX.Element | null {
-  const { preset } = detectPreset(client.redirect_uris);
+  const preset = client.protected_address ? NO_LOGIN : detectPreset(client.redirect_uris).preset;
   // The application's administrator may not be allowed to read users.
   const query = useQuery(() => nullIfDenied(fetchUsers(audience)), [audience]);
-  if (!client.standard_scopes || !query.value) return null;
+  if (!(client.standard_scopes || client.protected_address) || !query.value) return null;
   const incomplete = query.value.users.filter((user) => describeMissingClaims(user, preset));
   if (!incomplete.length && query.value.isComplete) return null;
   return (

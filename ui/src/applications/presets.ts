@@ -249,7 +249,16 @@ export const OTHER: Preset = {
   instructions: "Enter these values in the application's OpenID Connect (OIDC) settings.",
 };
 
-export const PRESETS: Preset[] = [GRAFANA, PROXMOX, OAUTH2_PROXY, GITEA, NEXTCLOUD, IMMICH, OTHER];
+/** An application that a reverse proxy protects. The server generates the proxy's configuration. */
+export const NO_LOGIN: Preset = {
+  name: "app",
+  title: "It has no login",
+  exampleAddress: "https://prometheus.home.lan",
+  redirectUris: [],
+  worksWithoutEmail: true,
+};
+
+export const PRESETS: Preset[] = [GRAFANA, PROXMOX, OAUTH2_PROXY, GITEA, NEXTCLOUD, IMMICH, OTHER, NO_LOGIN];
 
 /** Return the complete redirect URIs of a preset for an application at `address`. */
 export const redirectUris = (preset: Preset, address: string): string[] =>

@@ -16,6 +16,8 @@ export const OWN_SESSIONS_PATH = "identity/self/sessions";
 
 interface Session {
   accessor: string;
+  /** The address of a protected application, if this is a login to one. */
+  application?: string;
   /** Such as "Firefox on Android". Empty for other clients. */
   browser: string;
   current: boolean;
@@ -23,7 +25,8 @@ interface Session {
   expire_time: string | null;
 }
 
-const deviceName = ({ browser }: Session): string => browser || "Unknown device";
+const deviceName = ({ browser, application }: Session): string =>
+  (browser || "Unknown device") + (application ? `, at ${verbatim(new URL(application).host)}` : "");
 
 function describeTimes({ issue_time, expire_time }: Session): string {
   const expiry = expire_time ? `expires in ${formatDuration(secondsUntil(expire_time))}` : "does not expire";

@@ -17,7 +17,8 @@ const NOT_REVOKED_NOTICE =
 export async function logOut(reason = ""): Promise<boolean> {
   if (!reason && !confirmDiscarding()) return false;
   try {
-    await revokeLogin({ token: session.token, namespace: session.namespace });
+    // One failure must not prevent the other revocation.
+    await revokeLogin({ token: session.token, namespace: session.namespace }).finally(logOutOfApplications);
     session.end(reason);
   } catch (error) {
     // Without the token, there is no second attempt. After a denial, that would fail too.
@@ -26,6 +27,12 @@ export async function logOut(reason = ""): Promise<boolean> {
     showToast(NOT_REVOKED_NOTICE);
   }
   return true;
+}
+
+/** Revoke this browser's logins to protected applications. They outlive the session, so this needs no token. */
+export async function logOutOfApplications(): Promise<void> {
+  // During a rolling upgrade, the active node may lack the route, and then denies it like any unknown path.
+  await nullIfDenied(apiRequest("POST", "identity/oidc/browser/logout", {}, { token: "", namespace: "" }));
 }
 
 /** Revoke a token if it is a service token that came from a login. Throws if such a token may still be valid. */

@@ -9,7 +9,7 @@ import { ErrorMessage } from "../components/error-message";
 import { Form } from "../components/form";
 import { PageTitle } from "../components/page-title";
 import { session } from "../session";
-import { logOut } from "./log-out";
+import { logOut, logOutOfApplications } from "./log-out";
 import { parseRedirectUrl, type ProviderRequest } from "./oidc-provider";
 import { withQuery } from "./response-modes";
 
@@ -28,7 +28,8 @@ export function LogoutPage({ request: { path, parameters, namespace } }: { reque
   const [isDone, setIsDone] = useState(false);
   const [error, setError] = useState<Error | null>(null);
   const finish = async (check: LogoutCheck): Promise<void> => {
-    if (session.token && !(await logOut())) return setQuestion(check);
+    if (!session.token) await logOutOfApplications();
+    else if (!(await logOut())) return setQuestion(check);
     const url = check.redirect_allowed ? parseRedirectUrl(parameters.post_logout_redirect_uri) : null;
     if (!url) return setIsDone(true);
     location.replace(withQuery(url, new URLSearchParams(parameters.state ? { state: parameters.state } : {})));

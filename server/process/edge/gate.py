@@ -1,0 +1,65 @@
+"""Translates ``/gate/[NAMESPACE/]NAME``, at which a reverse proxy asks whether to admit a visitor to an application.
+
+The proxy admits the visitor after any 2xx response, and passes on the visitor's headers and often their query. So the
+path is outside ``/v1/``, where ``?help=1``, a CORS preflight, ``X-Vault-Namespace`` or ``X-Vault-Index`` would let the
+visitor choose the response. The decision is made in ``identity/oidc/gate.py``.
+"""
+
+from __future__ import annotations
+
+import re
+from dataclasses import replace
+from typing import Final
+
+from ....common.errors import NotFound, Unavailable
+from ....framework import Response
+from ....framework.messages import NOTHING
+from ...access.requests.request import LogicalRequest
+from ...http.http_request import HttpRequest, Target
+from ...http.request_headers import RequestHeaders
+from ...http.response import HttpResponse
+
+PREFIX: Final = "/gate/"
+_PATH: Final = re.compile(r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)", re.ASCII)
+_CALLBACK_PATH: Final = "/.caveau/callback"
+_HEADERS: Final = (
+    "accept",
+    "sec-fetch-mode",
+    "user-agent",
+    "x-forwarded-host",
+    "x-forwarded-method",
+    "x-forwarded-uri",
+)
+
+
+def parse(request: HttpRequest) -> tuple[Target, RequestHeaders]:
+    """Return the route and the namespace of a request. Only the callback of a login writes. Raises NotFound."""
+    match = _PATH.fullmatch(request.raw_path.partition("?")[0])
+    if match is None:
+        raise NotFound("the path must be /gate/NAME, with the name of a protected application")
+    is_callback = request.headers.get("X-Forwarded-Uri", "").partition("?")[0] == _CALLBACK_PATH
+    target = Target("update" if is_callback else "read", f"identity/oidc/gate/{match['name']}", NOTHING)
+    return target, RequestHeaders("", match["namespace"], None, "")
+
+
+def restrict(logical_request: LogicalRequest, request: HttpRequest) -> LogicalRequest:
+    """Mark a request as one for the gate, and drop all headers that the gate does not need."""
+    headers = {name: request.headers.get(name, "") for name in _HEADERS}
+    headers["cookie"] = "; ".join(request.headers.getall("Cookie", ()))
+    return replace(logical_request, headers=headers, gate=request.raw_path.partition("?")[0].removeprefix(PREFIX))
+
+
+def check_decision(response: Response) -> None:
+    """Raise Unavailable unless a response admits a named user, redirects to or from the login, or is an error."""
+    admits = response.status == 200 and response.headers.get("Remote-User")
+    if not (admits or response.status == 302 or response.status >= 400):
+        # A standby that cannot forward responds with 307, which the proxy would pass on to the visitor.
+        raise Unavailable("this node cannot decide: the proxy must send its checks to the active node")
+
+
+def finish(response: HttpResponse, request: HttpRequest) -> None:
+    """Adapt a response to the proxy, which sends it to the visitor as the application's unless it is a 2xx."""
+    response.headers["Strict-Transport-Security"] = ""
+    # The auth_request module of nginx treats a redirect as a failure, so its configuration turns this back into one.
+    if response.status == 302 and request.headers.get("X-Caveau-Redirect-Status") == "401":
+        response.status = 401

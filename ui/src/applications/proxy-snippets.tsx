@@ -1,0 +1,95 @@
+import type { JSX } from "preact";
+import { useState } from "preact/hooks";
+import { get } from "../api";
+import { Field } from "../components/field";
+import { Form } from "../components/form";
+import { QueryResult } from "../components/query-result";
+import { Select } from "../components/select";
+import { Snippet } from "../components/snippet";
+import { useQuery } from "../components/use-query";
+import { CA_FILE, fetchServerCa } from "../guides/server-access";
+import { clientPath } from "./clients-api";
+
+const PROXIES = {
+  caddy: { title: "Caddy", label: "Caddyfile", note: "Add this to your Caddyfile, and reload Caddy." },
+  traefik: {
+    title: "Traefik",
+    label: "Traefik configuration",
+    note: "Save this as a .yml file in the directory of Traefik's file provider. Remove any other router for this host.",
+  },
+  nginx: {
+    title: "nginx",
+    label: "nginx configuration",
+    note: "Put this in the HTTPS server block for the application's host, in place of its locations, and reload nginx.",
+  },
+};
+type Proxy = keyof typeof PROXIES;
+const CA_PATH = `/etc/ssl/${CA_FILE}`;
+
+/** Shows the configuration with which a reverse proxy protects the application of the client `name`. */
+export function ProxySnippets({ name, address }: { name: string; address: string }): JSX.Element {
+  const [proxy, setProxy] = useState<Proxy>("caddy");
+  const [settings, setSettings] = useState("");
+  const query = useQuery(async () => {
+    const serverCa = await fetchServerCa();
+    const parameters = new URLSearchParams(settings);
+    if (serverCa) parameters.set("ca_file", CA_PATH);
+    const snippets = await get<Record<Proxy | "server_address", string>>(`${clientPath(name)}/proxy?${parameters}`);
+    return { snippets, caCertificate: snippets.server_address.startsWith("https:") ? serverCa : "" };
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- The server puts the address into the snippets.
+  }, [name, address, settings]);
+  const update = (fields: FormData): void => {
+    const entries = [...fields].map(([key, value]) => [key, String(value).trim()]);
+    setSettings(String(new URLSearchParams(entries.filter(([, value]) => value))));
+  };
+  return (
+    <>
+      <Select
+        label="Reverse proxy"
+        value={proxy}
+        options={Object.entries(PROXIES).map(([key, { title }]) => [key, title])}
+        onValueChange={(chosen) => setProxy(chosen as Proxy)}
+      />
+      <Form action={async (fields) => update(fields)} submitLabel="Update the configuration" secondary>
+        <Field
+          label="Upstream"
+          name="upstream"
+          hint="The URL at which the proxy reaches the application. Nobody else must be able to reach it."
+          placeholder="http://127.0.0.1:8080"
+        />
+        <Field
+          label="Caveau's URL"
+          name="server_address"
+          hint="The URL at which the proxy reaches Caveau directly."
+          placeholder={query.value?.snippets.server_address}
+        />
+        <Field
+          label="Public paths"
+          name="public_paths"
+          hint="Exact paths that need no login, separated by commas, such as /health."
+        />
+      </Form>
+      <QueryResult query={query}>
+        {({ snippets, caCertificate }) => (
+          <>
+            {caCertificate ? (
+              <Snippet label={CA_FILE} fileName={CA_FILE} text={caCertificate} hideText>
+                The proxy must trust this CA certificate. Save it as {CA_PATH} on the proxy's host or in its container.
+              </Snippet>
+            ) : null}
+            <Snippet label={PROXIES[proxy].label} text={snippets[proxy]}>
+              {PROXIES[proxy].note}
+            </Snippet>
+          </>
+        )}
+      </QueryResult>
+      <p>
+        To test it,{" "}
+        <a href={address} target="_blank" rel="noreferrer">
+          open the application
+        </a>{" "}
+        in a private window. It must ask you to log in.
+      </p>
+    </>
+  );
+}
