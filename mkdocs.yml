@@ -82,6 +82,7 @@ nav:
           - clouds.md
           - ci.md
           - oidc.md
+          - forward-auth.md
       - Users and access:
           - credentials.md
           - grants.md

@@ -74,6 +74,9 @@ EXEMPT = {
     "Only revokes refresh tokens. The session ends with auth/token/revoke-self.": (
         r"update identity/oidc/provider/{name}/logout",
     ),
+    "Only revokes the cookies of protected applications, which are no tokens.": (
+        r"update identity/oidc/browser/logout",
+    ),
 }
 
 

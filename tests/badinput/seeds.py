@@ -237,6 +237,9 @@ SEEDS |= {
     f"POST {_PROVIDER}/logout/check": lambda server: Seed(
         {"client_id": server.client["client_id"], "post_logout_redirect_uri": CALLBACK, "sid": "s"}
     ),
+    "POST identity/oidc/browser/logout": lambda server: Seed(
+        {}, 204, headers={"Cookie": joined("__Host-caveau-browser=", joined("root", "a", "0" * 64, separator=b"."))}
+    ),
     f"GET {_PROVIDER}/userinfo": lambda server: Seed(
         {}, headers={"Authorization": joined("Bearer ", _tokens(server)["access_token"])}
     ),

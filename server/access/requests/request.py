@@ -51,6 +51,9 @@ class AuditRecord(Protocol):
     def set_routing(self, req: CoreRequest, decision: Decision | None) -> None:
         """Record the request's mount, token and policy decision."""
 
+    def set_user(self, token: TokenEntry) -> None:
+        """Record a stand-in for the token of a user whom the handler has identified without one."""
+
     def begin_handler(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
         """Note that the handler is about to run. Return whether the request entry must be written first."""
 

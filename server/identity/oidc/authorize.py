@@ -14,7 +14,7 @@ import hashlib
 import re
 from dataclasses import replace
 
-from ....common.errors import PermissionDenied
+from ....common.errors import LoginRefused
 from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Response, read, update
 from ....framework.storage import ReadView
@@ -57,7 +57,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         except OAuthError as error:
             response = error.response(fields={"state": p.state, **issuer})
             if isinstance(error, _GateDenial):  # The audit log shows a denial only if it is raised.
-                denial = PermissionDenied(f"permission denied: {error}")
+                denial = LoginRefused(str(error))
                 denial.response = response
                 raise denial from None
             return response

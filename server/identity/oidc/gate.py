@@ -80,7 +80,7 @@ class GateRoutes(TokenRoutes):
             return _page(401, "The login has expired, or your browser does not accept cookies from this application.")
         return_url = client.protected_address + _return_path(query.get("state", ""))
         code = await self._take_gate_code(req, client, query.get("code", ""), verifier)
-        user = code and await self._user_of_code(req, code)
+        user = None if code is None else await self._user_of_code(req, code)
         if code is None or user is None:  # For example, another tab has replaced the verifier. The login starts again.
             return _redirect(return_url)
         await self._check_assignment(req, client, user)
@@ -89,7 +89,7 @@ class GateRoutes(TokenRoutes):
             return _page(403, "The account with which you logged in no longer exists.", can_log_out=True)
         return _redirect(return_url, LOGIN_COOKIE.header(cookie))
 
-    @update("oidc/browser/logout", auth=False, not_in_vault=True)
+    @update("oidc/browser/logout", auth=False, login_listener=True, not_in_vault=True)
     async def log_out_browser(self, req: CoreRequest, p: NoParams) -> Response:
         """Revoke this browser's logins to protected applications. A cookie identifies the browser."""
         return Response(headers=await self.tokens.log_out_browser(req))

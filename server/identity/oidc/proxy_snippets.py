@@ -102,8 +102,8 @@ def _caddy(site: _Site) -> str:
         matcher = "@protected "
     lines += [f"forward_auth {matcher}{site.server} {{", f"\turi {site.gate}"]
     lines += [f"\tcopy_headers {' '.join(_IDENTITY_HEADERS)}"]
-    if site.ca_file:
-        lines += ["\ttransport http {", f"\t\ttls_trust_pool file {site.ca_file}", "\t}"]
+    if site.ca_file:  # Debian's Caddy does not know the newer spelling, tls_trust_pool.
+        lines += ["\ttransport http {", f"\t\ttls_trusted_ca_certs {site.ca_file}", "\t}"]
     lines += ["}", "request_header -Remote_*", "request_header -Remote.*", f"reverse_proxy {site.upstream}"]
     return f"{site.address.removeprefix('https://')} {{\n" + "".join(f"\t{line}\n" for line in lines) + "}\n"
 

@@ -153,7 +153,8 @@ class ProviderTokens:
     def audit_as(self, req: CoreRequest, user: Profile) -> None:
         """Name a user in the audit entries of a request that has no token."""
         if (record := req.logical_request.outcome.audit) is not None:
-            record.token = TokenEntry(namespace=req.namespace.token_id, entity_id=user.id, display_name=user.name)
+            token = TokenEntry(namespace=req.namespace.token_id, entity_id=user.id, display_name=user.name)
+            record.set_user(token._replace(creation_time=self._clock.time()))
 
     def new_login_challenge(self, req: CoreRequest, request: Sequence[str]) -> str:
         """Return a signed timestamp for an authorization request. ``request`` has the values that identify the request.

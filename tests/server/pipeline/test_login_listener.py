@@ -19,6 +19,7 @@ SERVED = {
     *(f"identity/invitation/{step}" for step in ("lookup", "passkey-options", "accept")),
     *(f"identity/passkey/{step}" for step in ("status", "challenge", "login")),
     "identity/mfa/login-enrollment",
+    "identity/oidc/browser/logout",
     *(f"identity/mfa/self/{action}" for action in ("status", "generate", "enable", "recovery-codes", "disable")),
     *(f"identity/mfa/self/passkeys{end}" for end in ("", "/challenge", "/options", "/add", "/remove", "/require")),
     *(f"identity/self/{name}" for name in ("applications", "sessions", "sessions/revoke")),

@@ -58,9 +58,9 @@ export function ProxySnippets({ name, address }: { name: string; address: string
           placeholder="http://127.0.0.1:8080"
         />
         <Field
-          label="Caveau's URL"
+          label="Direct URL of Caveau"
           name="server_address"
-          hint="The URL at which the proxy reaches Caveau directly."
+          hint="The URL at which the proxy reaches Caveau, without passing through a proxy."
           placeholder={query.value?.snippets.server_address}
         />
         <Field

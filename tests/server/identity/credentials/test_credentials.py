@@ -227,7 +227,7 @@ OBTAIN = {
     "Orphan token or wrapping token": User.orphan_token,
     "Login that waits for MFA": User.pending_login,
     "OIDC authorization code": User.code,
-    "OIDC refresh token, with its access tokens": User.refresh_token,
+    "OIDC refresh token with its access tokens, or login to a protected application": User.refresh_token,
     "OIDC access token without a refresh token": User.access_token,
     "Invitation for the user": User.invitation,
     "Invitation that the user issued": User.issued_invitation,

@@ -17,6 +17,9 @@ from pathlib import Path
 import pytest
 from caveau.tests.server.audit.test_devices import Collector
 from caveau.tests.server.running import ServerProcess
+from caveau.tests.support.api import Api
+from caveau.tests.support.gate import Visitor, protect
+from caveau.tests.support.peers import Server
 from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.heavy
@@ -117,6 +120,22 @@ def test_every_process_passes_on_a_request_for_advice(team):
     request = "POST", "identity/oidc/client/app", {"assignments": "allow_all"}
     assert {team.ask(client, *request, **{"X-Caveau-Advice": "true"})[0] for client in range(CLIENTS)} == {200}
     assert team.statuses(*request) == {204}
+
+
+def test_every_process_checks_a_login_to_a_protected_application(team):
+    api = Api(Server(f"http://127.0.0.1:{team.port}", "root", team.run.process.pid, Path()))
+    protect(api)
+    visitor = Visitor(api.log_in("ann")["client_token"]).enter(api)
+
+    def statuses():
+        for connection in team.clients:
+            connection.request("GET", "/gate/app?help=1", headers=visitor.headers())
+            with connection.getresponse() as response:
+                yield response.status
+
+    assert set(statuses()) == {200}
+    api.write("auth/token/revoke", {"token": visitor.token})
+    assert set(statuses()) == {302}
 
 
 def test_a_write_is_visible_to_all_clients(team):
