@@ -38,6 +38,7 @@ class Load:
     body: str | None = None
     extra_bodies: tuple[str, ...] = ()
     reconnects: bool = False
+    headers: tuple[str, ...] = ()
 
     def arguments(self) -> list[str]:
         """Return the arguments for the wrk Lua script."""
@@ -85,6 +86,7 @@ def run(server: Server, token: str, load: Load, connections: int, seconds: int) 
             "--timeout",
             "10s",
             *(["-H", "Connection: close"] if load.reconnects else []),
+            *(f"-H{header}" for header in load.headers),
             "-s",
             str(LUA),
             server.address,

@@ -86,6 +86,10 @@ class Browser:
             _webdriver_request("DELETE", window)
             _webdriver_request("POST", window, {"handle": first})
 
+    def cookies(self) -> list[dict[str, Any]]:
+        """Return the cookies of the current page, including those that scripts cannot read."""
+        return _webdriver_request("GET", f"{self._session}/cookie")
+
     def delete_cookies(self) -> None:
         """Delete the cookies of all sites."""
         self._send_cdp_command("Network.clearBrowserCookies", {})

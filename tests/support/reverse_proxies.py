@@ -1,4 +1,4 @@
-"""Real reverse proxies for tests, each a process on loopback: oauth2-proxy and Caddy.
+"""Real reverse proxies for tests, each a process on loopback: oauth2-proxy, Caddy, nginx and Traefik.
 
 The caller chooses the port with `free_port`, because the proxy's URL is usually needed before the proxy starts, for
 example as a redirect URI. A test is skipped if the binary is not installed.
@@ -12,7 +12,9 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from caveau.tests.support.databases import run_process
-from caveau.tests.support.tools import require
+from caveau.tests.support.tools import find, require
+
+_NGINX_BUFFERS = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
 
 
 @contextlib.contextmanager
@@ -58,3 +60,34 @@ def caddy(port: int, directives: str) -> contextlib.AbstractContextManager[Path]
     """Run Caddy with one site, ``http://127.0.0.1:port``, that has these Caddyfile directives. Yield its log's path."""
     config = f"{{\n  admin off\n}}\nhttp://127.0.0.1:{port} {{\n  bind 127.0.0.1\n{directives}\n}}\n"
     return _run_proxy(["caddy", "run", "--adapter=caddyfile", "--config=config"], config, port)
+
+
+@contextlib.contextmanager
+def https_proxy(name: str, port: int, snippet: str, cert: object, key: object) -> Iterator[Path]:
+    """Run Caddy, nginx or Traefik with HTTPS on ``127.0.0.1:port``, and yield the path of its log.
+
+    ``snippet`` is a site of a Caddyfile, the inside of a server block, or a dynamic configuration. Caddy issues its own
+    certificate.
+    """
+    with tempfile.TemporaryDirectory(prefix=f"caveau-{name}-") as directory:
+        home = Path(directory)
+        if name == "caddy":
+            options = ("admin off", "local_certs", "skip_install_trust", "auto_https disable_redirects")
+            config = "\n".join(["{", *options, "default_bind 127.0.0.1", "}", snippet])
+            flags = ["run", "--adapter=caddyfile", "--config=config"]
+        elif name == "nginx":
+            folders = "".join(f"{kind}_temp_path {home}/{kind};" for kind in _NGINX_BUFFERS)
+            server = f"listen 127.0.0.1:{port} ssl; ssl_certificate {cert}; ssl_certificate_key {key};\n{snippet}"
+            config = f"daemon off; master_process off; pid {home}/pid; error_log stderr; events {{}}\n"
+            config += f"http {{ access_log off; {folders} server {{ {server} }} }}"
+            flags = ["-e", "stderr", "-p", directory, "-c", f"{home}/config"]
+        else:
+            (home / "dynamic").mkdir()
+            (home / "dynamic/app.yml").write_text(snippet)
+            config = f"tls: {{certificates: [{{certFile: {cert}, keyFile: {key}}}]}}"
+            (home / "dynamic/tls.yml").write_text(config)
+            flags = [f"--entrypoints.https.address=127.0.0.1:{port}", "--providers.file.directory=dynamic"]
+            flags += ["--global.checknewversion=false"]
+        (home / "config").write_text(config)
+        with run_process([find(name), *flags], home, port):
+            yield home / "log"

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
+from textwrap import dedent
 from typing import Annotated, Final, NamedTuple
 from urllib.parse import urlsplit
 
@@ -160,7 +161,7 @@ def _nginx(site: _Site) -> str:
     proxy_set_header X-Forwarded-Proto $scheme;
 """
     identity = "".join(
-        f"    auth_request_set $caveau_{name} $upstream_http_{name};\n    proxy_set_header {header} $caveau_{name};\n"
+        f"auth_request_set $caveau_{name} $upstream_http_{name};\nproxy_set_header {header} $caveau_{name};\n"
         for header, name in variables.items()
     )
     anonymous = "".join(f'    proxy_set_header {header} "";\n' for header in _IDENTITY_HEADERS)
@@ -178,14 +179,14 @@ def _nginx(site: _Site) -> str:
     proxy_ssl_verify_depth 3;
     proxy_ssl_trusted_certificate {site.ca_file or _SYSTEM_CA_FILE};
 """
-    # The check is outside the locations, so that it also protects any that the owner adds.
+    # The check and the headers are outside the locations, so that they also apply to any that the owner adds.
     return f"""\
 auth_request /.caveau/check;
 auth_request_set $caveau_location $upstream_http_location;
 auth_request_set $caveau_cookie $upstream_http_set_cookie;
 error_page 401 = @caveau_login;
-location / {{
-{identity}{forwarding}    proxy_pass {site.upstream};
+{identity}{dedent(forwarding)}location / {{
+    proxy_pass {site.upstream};
 }}
 {public}location = /.caveau/check {{
     internal;
