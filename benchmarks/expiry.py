@@ -1,6 +1,6 @@
 """Compare the CPU time of an idle server that watches expiry dates with that of the last release.
 
-    python benchmarks/expiry.py            # 100,000 secrets and 100,000 certificates; about a quarter of an hour
+    python benchmarks/expiry.py            # 100,000 secrets and 100,000 certificates; about 20 minutes
     python benchmarks/expiry.py --quick    # 1,000 of each; about four minutes
 
 The last release writes the data, and is measured first. This version then opens the same storage, scans it once, and is
