@@ -43,7 +43,11 @@ def open_invitation(page, home, name, **fields):
 def test_an_administrator_sees_only_applications_and_their_account(page, accessible, home):
     client, outside = home
     callback = f"{outside}/v1/sys/seal-status"
-    client.write("identity/oidc/client/notes", redirect_uris=[callback, "https://notes.example/callback"], assignments=["allow_all"])
+    client.write(
+        "identity/oidc/client/notes",
+        redirect_uris=[callback, "https://notes.example/callback"],
+        assignments=["allow_all"],
+    )
     client_id = client.read("identity/oidc/client/notes")["data"]["client_id"]
     open_invitation(page, home, "ada", policies=["admin"])
     page.click("Create a passkey")
