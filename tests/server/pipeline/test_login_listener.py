@@ -31,6 +31,12 @@ SERVED = {
 """Each of these paths faces the internet. Before you add one, check what a root token can do with it."""
 ENGINES = (*plugins.installed("secret"), "kv-v2")
 AUTH_METHODS = tuple(plugins.installed("auth"))
+MOUNTS = {
+    f"sys/{table}/{kind}": kind
+    for table, kinds in (("mounts", ENGINES), ("auth", AUTH_METHODS))
+    for kind in kinds
+    if kind not in ("kv", "userpass", "cubbyhole")  # these are enabled already
+}
 for kind, names in (("secret", plugins.installed("secret")), ("auth", AUTH_METHODS)):
     for name in names:  # Importing reads files, which tests must not do on the event loop.
         plugins.load(kind, name)
@@ -63,20 +69,22 @@ async def is_served(server, op, path, token=None, **fields):
     return True
 
 
+async def every_route(server):
+    """Enable ``MOUNTS``, and return an operation and a path for each route of the server."""
+    for path, kind in MOUNTS.items():
+        await server.call("update", path, {"type": kind})
+    requests = [
+        (route.op, mount.point + re.sub(r"\{[^}]+\}", "x", route.template).replace("[", "").replace("]", ""))
+        for mount in server.tenant.router
+        for route in mount.engine.routes
+    ]
+    assert len(requests) > 1000
+    return sorted(requests, key=lambda request: request[1].endswith("revoke-self"))  # That one must be last.
+
+
 @pytest.mark.heavy
 async def test_a_root_token_reaches_only_the_listed_routes(server):
-    for table, kinds in (("mounts", ENGINES), ("auth", AUTH_METHODS)):
-        for kind in set(kinds) - {"kv", "userpass", "cubbyhole"}:
-            await server.call("update", f"sys/{table}/{kind}", {"type": kind})
-    served, tried = set(), 0
-    for mount in list(server.tenant.router):
-        for route in mount.engine.routes:
-            path = mount.point + re.sub(r"\{[^}]+\}", "x", route.template).replace("[", "").replace("]", "")
-            token = await server.token(["root"]) if path.endswith("revoke-self") else None
-            tried += 1
-            if await is_served(server, route.op, path, token):
-                served.add(path)
-    assert tried > 1000
+    served = {path for op, path in await every_route(server) if await is_served(server, op, path)}
     assert served == SERVED - {"auth/userpass/users/x/change-password"}  # A root token has no password of its own.
 
 

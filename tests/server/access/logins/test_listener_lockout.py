@@ -87,6 +87,10 @@ async def test_an_address_is_limited_before_its_passwords_are_hashed(server, mon
     await login(server, STRANGER)
 
 
+async def test_a_household_can_log_in_concurrently(server):
+    assert all(response.auth for response in await asyncio.gather(*(login(server, HOTEL) for _ in range(5))))
+
+
 async def test_a_login_neither_counts_against_its_address_nor_resets_it(server):
     for number in range(20):
         await login(server, STRANGER)
@@ -184,6 +188,7 @@ async def test_a_namespace_unlocks_only_its_own_users_and_takes_its_counts_along
 
 async def test_a_new_user_does_not_inherit_the_failures_of_the_name(server):
     await fail(server, PHONE, name="bob")
+    await fail(server, PHONE, 1, "bob", outside=False)
     await server.call("update", "auth/userpass/users/bob", {"password": "right"})
     await login(server, PHONE, "bob")
 
