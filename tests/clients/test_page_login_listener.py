@@ -3,10 +3,12 @@
 import hvac
 import pytest
 from caveau.tests.clients.passkeys import log_in_with_passkey, scanned_code
+from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server, free_port
 
 pytestmark = pytest.mark.slow
 
+LISTENER = 'listener "tcp" {\n address = "127.0.0.1:%d"\n role = "login"\n tls_disable = true\n}\n'
 PASSWORD = "correct horse battery staple"
 DENIED = "return performance.getEntriesByType('resource').filter((r) => r.responseStatus == 403).map((r) => r.name)"
 MENU = "return [...document.querySelectorAll('nav[aria-label=Navigation] a')].map((link) => link.textContent)"
@@ -16,7 +18,7 @@ MENU = "return [...document.querySelectorAll('nav[aria-label=Navigation] a')].ma
 def home(tmp_path_factory):
     """A client of the full listener, and the address of the login listener."""
     port, config = free_port(), tmp_path_factory.mktemp("config") / "server.hcl"
-    config.write_text(f'listener "tcp" {{\n address = "127.0.0.1:{port}"\n role = "login"\n tls_disable = true\n}}\n')
+    config.write_text(LISTENER % port)
     with caveau_server(f"-config={config}") as server:
         client, outside = hvac.Client(url=server.address, token=server.token), f"http://localhost:{port}"
         client.sys.enable_auth_method("userpass", config={"listing_visibility": "unauth"})
@@ -95,3 +97,13 @@ def test_a_user_manages_their_password_and_two_factor_authentication(page, home)
 def test_a_one_time_link_says_where_it_works(page, home):
     page.open(f"{home[1]}/ui/#/open/token")
     page.wait_for_text("Not available from here")
+
+
+def test_a_sealed_server_does_not_ask_for_keys(chromium, tmp_path):
+    port, config = free_port(), tmp_path / "server.hcl"
+    config.write_text(LISTENER % port)
+    with caveau_server(f"-config={config}") as server:
+        Api(server).write("sys/seal")
+        chromium.open(f"http://127.0.0.1:{port}/ui/")
+        chromium.wait_for_text("An administrator must unseal the server")
+        assert not chromium.run("return document.querySelector('input')")
