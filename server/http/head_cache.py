@@ -16,7 +16,7 @@ from .request_body import NO_BODY
 
 _MAX_REQUEST_BYTES = 16 << 10  # including the body
 _CACHE_SIZE = 1024  # of headers and of request lines, at about 1 KB each
-_SIMPLE_REQUEST_LINE = re.compile(rb"(GET|POST|PUT|DELETE) (/v1/[\w/.=?&%-]*) HTTP/1\.1\r\n", re.ASCII)
+_SIMPLE_REQUEST_LINE = re.compile(rb"(GET|POST|PUT|DELETE) (/(?:v1|gate)/[\w/.=?&%-]*) HTTP/1\.1\r\n", re.ASCII)
 """Request lines that need no parser."""
 
 

@@ -14,7 +14,7 @@ import hashlib
 import html
 import re
 from typing import Annotated, Final
-from urllib.parse import parse_qsl, quote, urlencode, urlsplit
+from urllib.parse import parse_qsl, quote, urlencode
 
 from ....common.errors import CaveauError, NotFound, PermissionDenied, Unavailable
 from ....common.formats.cookies import HostCookie
@@ -35,6 +35,7 @@ VERIFIER_COOKIE: Final = HostCookie("__Host-caveau-verifier", DAY, "Lax")
 _SECRET_LENGTH: Final = 43
 _LOGIN_PATTERN: Final = re.compile(r"([\w-]{1,128})\.(\w{43})", re.ASCII)  # the entity's ID and the secret
 _VERIFIER_PATTERN: Final = re.compile(r"\w{43}", re.ASCII)
+_PORT: Final = re.compile(r":\d+\Z")
 _RESERVED_PREFIX: Final = "/.caveau/"
 _LOGOUT_PATH: Final = "/.caveau/logout"
 _RETURN_PATH_PATTERN: Final = re.compile(r"/[!-~]*")
@@ -62,7 +63,7 @@ class GateRoutes(TokenRoutes):
         if user is None:
             return self._begin_login(req, client, provider) if _is_navigation(req) else _page(401, "Log in first.")
         await self._check_assignment(req, client, user)
-        return Response(status=200, body=b"", content_type="text/plain", headers=_identity_headers(user))
+        return Response(status=200, bare=True, headers=_identity_headers(user))
 
     @update("oidc/gate/{name}", auth=False, hidden=True, not_in_vault=True)
     async def finish_gate_login(self, req: CoreRequest, p: GateParams) -> Response:
@@ -111,7 +112,8 @@ class GateRoutes(TokenRoutes):
         if match is None:
             return None
         entity_id, secret = match.groups()
-        grant = await self.identity.refresh_grants.get(self.identity.area.committed, entity_id, _grant_name(secret))
+        grants, view = self.identity.refresh_grants, self.identity.area.committed
+        grant = await grants.get_cached(view, entity_id, _grant_name(secret))
         if grant is None or not client.has_gate_login(grant) or self.clock.time() >= grant.expire_time:
             return None
         user = await self.enabled_profile(entity_id)
@@ -203,8 +205,8 @@ def _proxy_problem(req: CoreRequest, client: Client) -> str:
     if not (headers["x-forwarded-method"] and headers["x-forwarded-uri"].startswith("/")):
         return "The proxy must send the visitor's method and path in X-Forwarded-Method and X-Forwarded-Uri."
     # Cookies ignore ports, and a router may forward another port to the proxy.
-    host = re.sub(r":\d+\Z", "", headers["x-forwarded-host"]).lower()
-    if host.strip("[]") != urlsplit(client.protected_address).hostname:
+    origin = _PORT.sub("", f"https://{headers['x-forwarded-host']}").lower()
+    if origin != _PORT.sub("", client.protected_address):
         return "The host in the proxy's X-Forwarded-Host header is not that of the application's protected address."
     return ""
 

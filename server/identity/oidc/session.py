@@ -6,7 +6,7 @@ import hashlib
 import hmac
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, cast
 
 import orjson
 
@@ -127,8 +127,10 @@ class ProviderTokens:
         mount = next((each for each in self._router if each.entry.accessor == alias.mount_accessor), None)
         if mount is None or mount.point == "auth/token/":
             return False
-        if account and isinstance(mount.engine, StoresAccounts):
-            return await mount.engine.has_account(PrefixView(root_view(req), mount.prefix), account)
+        # Unlike isinstance, this caches its result for a protocol. The gate gets here on every request.
+        if account and issubclass(type(mount.engine), StoresAccounts):
+            engine = cast("StoresAccounts", mount.engine)
+            return await engine.has_account(PrefixView(root_view(req), mount.prefix), account)
         return True
 
     async def browser_name(self, req: CoreRequest, code: Code) -> str:

@@ -15,10 +15,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import field
+from functools import cached_property
 from typing import Final
 
 from ....common.clock import Clock
 from ....common.records import record_class
+from ....framework.memo import Memo
 from ....framework.storage import ReadView, View
 from ....framework.stored_record import StoredRecord, later_field
 from ....framework.toolkit.intact_reads import IntactView, get_intact, is_stored
@@ -27,6 +29,7 @@ from ...mounts.layout import token_namespace_prefix
 
 MAX_GRANTS_PER_ENTITY: Final = 100
 SESSIONS_FOLDER: Final = "identity/refresh-session/"
+_CACHE_SIZE: Final = 1000
 
 
 @record_class(frozen=True, slots=True)
@@ -64,6 +67,15 @@ class RefreshGrants:
         """Return a grant, even if it has expired, or None if it was revoked."""
         raw = await view.get(self._folder(entity_id) + name)
         return None if raw is None else RefreshGrant.load(raw)
+
+    async def get_cached(self, view: ReadView, entity_id: str, name: str) -> RefreshGrant | None:
+        """Like ``get``, for a grant that is read on every request. It is decoded again only if it has changed."""
+        raw = await view.get(self._folder(entity_id) + name)
+        return None if raw is None else self._decode(name, raw)
+
+    @cached_property
+    def _decode(self) -> Memo[RefreshGrant]:
+        return Memo(lambda _, raw: RefreshGrant.load(raw), _CACHE_SIZE)
 
     def put(self, view: View, entity_id: str, name: str, grant: RefreshGrant) -> None:
         view.put(self._folder(entity_id) + name, grant.dump())

@@ -158,11 +158,11 @@ class Edge:
     async def _handle_gate(self, request: HttpRequest, request_id: str) -> HttpResponse:
         """Handle a reverse proxy's check of a visitor. See ``gate.py`` for why it shares so little with the API."""
         try:
-            target, options = gate.parse(request)
+            target, options, path = gate.parse(request)
             self._check_restrictions(target.path, request.headers)
             self._core.check_available(target.op, target.path)
             await self._bodies.discard(request)
-            logical_request = gate.restrict(self._build_request(request, target, options, request_id, NOTHING), request)
+            logical_request = self._build_request(request, target, options, request_id, NOTHING, path)
             response = await self._core.role.handle(request, logical_request)
             gate.check_decision(response)
             http_response = render(response, request_id)
@@ -332,7 +332,13 @@ class Edge:
         return options
 
     def _build_request(
-        self, request: HttpRequest, target: Target, options: RequestHeaders, request_id: str, data: Mapping[str, Any]
+        self,
+        request: HttpRequest,
+        target: Target,
+        options: RequestHeaders,
+        request_id: str,
+        data: Mapping[str, Any],
+        gate_path: str = "",
     ) -> LogicalRequest:
         address, certificates = client_address(request, self._listener), client_certificates(request, self._listener)
         if target.path in self._streamed_paths:
@@ -343,12 +349,13 @@ class Edge:
             target.path,
             options.token,
             data,
-            request.headers,
+            gate.select_headers(request) if gate_path else request.headers,
             options.wrap_ttl,
             address,
             certificates,
             request.protocol.peername,
             options.namespace,
+            gate=gate_path,
             connection=request.protocol,
             login_listener=request.from_login_listener or self._listener.role == "login",
         )

@@ -8,13 +8,11 @@ visitor choose the response. The decision is made in ``identity/oidc/gate.py``.
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from typing import Final
 
 from ....common.errors import NotFound, Unavailable
 from ....framework import Response
 from ....framework.messages import NOTHING
-from ...access.requests.request import LogicalRequest
 from ...http.http_request import HttpRequest, Target
 from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse
@@ -32,21 +30,21 @@ _HEADERS: Final = (
 )
 
 
-def parse(request: HttpRequest) -> tuple[Target, RequestHeaders]:
-    """Return the route and the namespace of a request. Only the callback of a login writes. Raises NotFound."""
+def parse(request: HttpRequest) -> tuple[Target, RequestHeaders, str]:
+    """Return a request's route, namespace and path after the prefix. Only a callback writes. Raises NotFound."""
     match = _PATH.fullmatch(request.raw_path.partition("?")[0])
     if match is None:
         raise NotFound("the path must be /gate/NAME, with the name of a protected application")
     is_callback = request.headers.get("X-Forwarded-Uri", "").partition("?")[0] == _CALLBACK_PATH
     target = Target("update" if is_callback else "read", f"identity/oidc/gate/{match['name']}", NOTHING)
-    return target, RequestHeaders("", match["namespace"], None, "")
+    return target, RequestHeaders("", match["namespace"], None, ""), match["namespace"] + match["name"]
 
 
-def restrict(logical_request: LogicalRequest, request: HttpRequest) -> LogicalRequest:
-    """Mark a request as one for the gate, and drop all headers that the gate does not need."""
+def select_headers(request: HttpRequest) -> dict[str, str]:
+    """Return the only headers that the rest of the server gets to see."""
     headers = {name: request.headers.get(name, "") for name in _HEADERS}
     headers["cookie"] = "; ".join(request.headers.getall("Cookie", ()))
-    return replace(logical_request, headers=headers, gate=request.raw_path.partition("?")[0].removeprefix(PREFIX))
+    return headers
 
 
 def check_decision(response: Response) -> None:
@@ -59,7 +57,8 @@ def check_decision(response: Response) -> None:
 
 def finish(response: HttpResponse, request: HttpRequest) -> None:
     """Adapt a response to the proxy, which sends it to the visitor as the application's unless it is a 2xx."""
-    response.headers["Strict-Transport-Security"] = ""
+    if response.status != 200:
+        response.headers["Strict-Transport-Security"] = ""
     # The auth_request module of nginx treats a redirect as a failure, so its configuration turns this back into one.
     if response.status == 302 and request.headers.get("X-Caveau-Redirect-Status") == "401":
         response.status = 401
