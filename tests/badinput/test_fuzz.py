@@ -42,6 +42,7 @@ EXEMPT = {
     r"pki/acme/(orders|(order|authorization|challenge)/.*|\{resource:path\})": (
         "They read only IDs, from a JWS that is verified as for new-order."
     ),
+    r"identity/oidc/gate/\{name\}": "It is not served below /v1/. Its own tests send malformed headers to /gate/.",
     r"pki/acme/new-nonce": "It reads only the names of the directory.",
     r"(pki|ssh)/issuer/\{issuer_ref\}/.*|pki/cert/\{serial:segment\}/raw.*|identity/oidc/.*/\.well-known/.*": (
         "They only look up a name."

@@ -283,6 +283,33 @@ def test_a_logout_or_another_users_login_ends_access_without_the_first_session(p
     page.wait_for_text("403 Forbidden" if site.proxy == "nginx" else "Your account may not use this application.")
 
 
+@pytest.mark.parametrize("site", ["caddy"], indirect=True)
+def test_a_user_revokes_the_login_among_their_sessions(page, home, site):
+    name, entity_id = home.add_user()
+    home.api.policy("sessions", {"identity/self/sessions*": ["read", "update"]})
+    home.api.write(f"identity/entity/id/{entity_id}", {"policies": "sessions"})
+    enter(page, site, name)
+    headers = cookie_header(page) | PAGE
+    page.open(f"{home.address}/ui/#/account")
+    page.wait_for_text(f"at {urlsplit(site.address).netloc}")
+    page.click("Revoke session")
+    until(lambda: site.request("/", headers) == (302, None))
+
+
+def test_the_snippet_follows_a_change_of_the_address(chromium, home):
+    home.api.write("identity/oidc/client/moving", {"protected_address": "https://old.home.arpa"})
+    log_in(chromium, home.api.server)
+    chromium.open(f"{home.api.server.address}/ui/#/applications/moving")
+    chromium.wait_for_text("old.home.arpa {")
+    chromium.click("Change address")
+    chromium.fill("Address", "https://new.home.arpa/app")
+    chromium.click("Save")
+    chromium.wait_for_text("a host name of its own")
+    chromium.fill("Address", "https://new.home.arpa")
+    chromium.click("Save")
+    chromium.wait_for_text("new.home.arpa {")
+
+
 def protected_site(home, proxy, name, **parameters):
     address = f"https://{name}.home.arpa:{free_port()}"
     home.api.write(f"identity/oidc/client/{name}", {"protected_address": address, "assignments": "allow_all"})

@@ -306,6 +306,22 @@ async def test_a_malformed_check_is_denied(ann, uri, headers):
     assert await ann.status(x_forwarded_host="APP.example:8443") == 200
 
 
+async def test_arbitrary_bytes_neither_admit_a_visitor_nor_cause_an_error(http):
+    valid = {
+        b"Cookie": f"{VERIFIER}={'v' * 43}; {LOGIN}=a.".encode(),
+        b"X-Forwarded-Host": b"app.example",
+        b"X-Forwarded-Method": b"GET",
+        b"Accept": b"text/html",
+    }
+    for uri in (b"/", b"/.caveau/callback?code=", b"/.caveau/callback?state=/"):
+        headers = valid | {b"X-Forwarded-Uri": uri}
+        for name in headers:
+            for junk in (b"\xff\xfe", b"%ff%00%", "\u2028\u0661".encode(), b"[\t;=&" * 500):
+                lines = [b"%b: %b\r\n" % pair for pair in (headers | {name: headers[name] + junk}).items()]
+                response = await http.send(b"GET /gate/app HTTP/1.1\r\nHost: test\r\n%b\r\n" % b"".join(lines))
+                assert response.status in (302, 401, 403), (uri, name, junk[:8])
+
+
 async def test_a_cookie_works_only_for_its_application_and_user(server, ann):
     wiki = await add_wiki(ann)
     assert await replace(wiki, cookies=dict(ann.cookies)).status() == 302
