@@ -3,9 +3,12 @@ import { ADDRESS_PATTERN, detectPreset, OTHER, PRESETS, redirectUris } from "../
 
 const ADDRESS = "https://home.lan:8443/app";
 
-test.each(PRESETS.filter((preset) => preset !== OTHER))("$title is recognized by its redirect URIs", (preset) => {
-  expect(detectPreset(redirectUris(preset, ADDRESS).sort())).toEqual({ preset, address: ADDRESS });
-});
+test.each(PRESETS.filter((preset) => preset.redirectUris.length))(
+  "$title is recognized by its redirect URIs",
+  (preset) => {
+    expect(detectPreset(redirectUris(preset, ADDRESS).sort())).toEqual({ preset, address: ADDRESS });
+  },
+);
 
 test("a redirect URI that could inject settings gets no generated configuration", () => {
   expect(detectPreset(["https://home.lan/\nadmin_password = x/login/generic_oauth"]).preset).toBe(OTHER);
