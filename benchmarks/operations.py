@@ -1,0 +1,155 @@
+"""Compare the CPU time of each operation with OpenBao's, on a small input and on one that is ten times as large.
+
+    python benchmarks/operations.py                      # about a quarter of an hour
+    python benchmarks/operations.py --only 'Groups|CLI'  # the scenarios whose name matches
+
+README.md in this directory describes the method. The rows are in ``scenarios/``.
+"""
+
+from __future__ import annotations
+
+import argparse
+import itertools
+import json
+import re
+import sys
+import tempfile
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from statistics import median
+
+import scenarios  # noqa: F401 - importing it registers them
+from load import alternating
+from machine import describe_machine
+from servers import CAVEAU, OPENBAO, Product, Server, audited, on_raft, previous_release, with_ui_and_metrics
+from session import SCENARIOS, Operation, Session
+
+_ROUND_SECONDS = 0.08
+_MAX_REPETITIONS = 100
+_MAX_GROWTH = 12
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """The CPU seconds of one operation. ``ratio`` is the median over the pairs of rounds."""
+
+    scenario: str
+    size: int
+    name: str
+    aim: float
+    caveau: float
+    openbao: float | None = None
+    ratio: float | None = None
+
+    @property
+    def label(self) -> str:
+        return f"{self.scenario}, {self.size:,} {SCENARIOS[self.scenario].unit}: {self.name}"
+
+    @property
+    def misses_aim(self) -> bool:
+        return self.ratio is not None and self.ratio > self.aim
+
+    def __str__(self) -> str:
+        compared = f"{self.openbao * 1000:10.2f}{self.ratio:7.2f}x" if self.openbao and self.ratio else ""
+        return f"{self.label:90}{self.caveau * 1000:10.2f}{compared}" + f"  above {self.aim:g}" * self.misses_aim
+
+
+def run_round(session: Session, operation: Operation, numbers: Iterator[int], repetitions: int) -> float:
+    """Return the mean CPU seconds of the repetitions."""
+    seconds = 0.0
+    session.find_processes()
+    for number in itertools.islice(numbers, repetitions):
+        prepared = operation.prepare(number)
+        before = session.cpu_seconds()
+        operation.run(prepared)
+        seconds += session.cpu_seconds() - before
+    return seconds / repetitions
+
+
+def measure(contenders: list[tuple[Session, Operation]], rounds: int) -> list[list[float]]:
+    """Return each contender's CPU seconds in each round. A first repetition loads the code, and sizes the rounds."""
+    numbered = [(session, operation, itertools.count(), list[float]()) for session, operation in contenders]
+    slowest = max(run_round(session, operation, numbers, 1) for session, operation, numbers, _ in numbered)
+    slowest = min(
+        slowest, max(run_round(session, operation, numbers, 1) for session, operation, numbers, _ in numbered)
+    )
+    repetitions = min(max(round(_ROUND_SECONDS / slowest), 1), _MAX_REPETITIONS)
+    for round_ in range(rounds):
+        for session, operation, numbers, samples in alternating(numbered, round_):
+            samples.append(run_round(session, operation, numbers, repetitions))
+    return [samples for *_, samples in numbered]
+
+
+def start_session(product: Product, directory: Path, cleanup: ExitStack) -> Session:
+    server = Server(with_ui_and_metrics(audited(product)), directory / product.name)
+    cleanup.callback(server.stop)
+    server.start()
+    server.initialise()
+    server.unseal()
+    return Session(server, cleanup)
+
+
+def run_scenario(name: str, size: int, product: Product, options: argparse.Namespace) -> Iterator[Result]:
+    """Run one scenario on new servers."""
+    with tempfile.TemporaryDirectory(prefix="caveau-bench-", dir=options.dir) as directory, ExitStack() as cleanup:
+        ours, theirs = (start_session(each, Path(directory), cleanup) for each in (on_raft(product), OPENBAO))
+        their_operations = SCENARIOS[name].function(theirs, size)  # It prepares its data only when it is needed.
+        for operation in SCENARIOS[name].function(ours, size):
+            contenders = [(ours, operation)]
+            if not operation.only_caveau:
+                contenders.append((theirs, next(their_operations)))
+            if not re.search(options.rows, operation.name):
+                continue
+            samples = measure(contenders, 1 if options.quick else options.rounds)
+            compared = [median(samples[1]), median(a / b for a, b in zip(*samples, strict=True))] if samples[1:] else []
+            yield Result(name, size, operation.name, operation.aim, median(samples[0]), *compared)
+
+
+def summarize(results: list[Result]) -> tuple[list[str], bool]:
+    """Return the lines of the summary, and whether any aim is missed."""
+    compared = sorted((result for result in results if result.ratio), key=lambda result: result.ratio or 0)
+    misses = [result for result in reversed(compared) if result.misses_aim]
+    lines = ["", f"{len(misses)} of {len(compared)} compared rows miss their aim.", *map(str, misses)]
+    if compared:
+        lines.append(f"The median is {median(result.ratio or 0 for result in compared):.2f} times OpenBao's CPU time.")
+    smallest = {(result.scenario, result.name): result for result in reversed(results)}
+    growths = [(result, result.caveau / smallest[result.scenario, result.name].caveau) for result in results]
+    steep = [f"{result.label} costs {growth:.0f} times as much" for result, growth in growths if growth > _MAX_GROWTH]
+    return lines + steep, bool(misses or steep)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description="Compare the CPU time of each operation with OpenBao's.")
+    parser.add_argument("--only", default="", metavar="PATTERN", help="run only the scenarios whose name matches")
+    parser.add_argument("--rows", default="", metavar="PATTERN", help="time only the operations whose name matches")
+    parser.add_argument("--quick", action="store_true", help="run one round, on a tenth of the small input")
+    parser.add_argument("--rounds", type=int, default=5, metavar="N", help="number of interleaved pairs")
+    parser.add_argument("--scale", type=float, default=1, metavar="FACTOR", help="multiply all sizes")
+    parser.add_argument("--previous", action="store_true", help="measure the last release instead of this checkout")
+    parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
+    parser.add_argument("--json", type=Path, metavar="FILE", help="write the results to FILE")
+    parser.add_argument("--check", action="store_true", help="exit with status 1 if an aim is missed")
+    options = parser.parse_args()
+    product, began = previous_release() if options.previous else CAVEAU, time.monotonic()
+    machine = describe_machine(options.dir or Path(tempfile.gettempdir()))
+    print("  ".join(f"{name}={value}" for name, value in machine.items()))
+    print(f"{'CPU time in ms':90}{'Caveau':>10}{'OpenBao':>10}")
+    results = []
+    for name, scenario in SCENARIOS.items():
+        sizes = (scenario.sizes[0] / 10,) if options.quick else scenario.sizes
+        for size in sizes if re.search(options.only, name) else ():
+            for result in run_scenario(name, max(round(size * options.scale), 1), product, options):
+                results.append(result)
+                print(result, flush=True)
+    lines, has_missed = summarize(results)
+    print("\n".join(lines), f"This took {time.monotonic() - began:.0f} s.", sep="\n")
+    if options.json:
+        options.json.write_text(json.dumps({"machine": machine, "results": [asdict(result) for result in results]}))
+    return int(options.check and has_missed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
