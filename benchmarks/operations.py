@@ -24,7 +24,7 @@ from statistics import median
 import scenarios  # noqa: F401 - importing it registers them
 from load import alternating
 from machine import describe_machine
-from servers import CAVEAU, OPENBAO, Product, Server, audited, on_raft, previous_release, with_ui_and_metrics
+from servers import CAVEAU, OPENBAO, Product, Server, audited, for_all_features, on_raft, previous_release
 from session import SCENARIOS, Operation, Session
 
 _ROUND_SECONDS = 0.08
@@ -84,7 +84,7 @@ def measure(contenders: list[tuple[Session, Operation]], rounds: int) -> list[li
 
 
 def start_session(product: Product, directory: Path, cleanup: ExitStack) -> Session:
-    server = Server(with_ui_and_metrics(audited(product)), directory / product.name)
+    server = Server(for_all_features(audited(product)), directory / product.name)
     cleanup.callback(server.stop)
     server.start()
     server.initialise()

@@ -122,11 +122,14 @@ def audited(product: Product) -> Product:
     return replace(product, config=config)
 
 
-def with_ui_and_metrics(product: Product) -> Product:
-    """Return the product with its web UI, and with metrics for Prometheus, which OpenBao collects only on request."""
+def for_all_features(product: Product) -> Product:
+    """Return the product with its web UI and metrics for Prometheus, and without OpenBao's limit on JSON strings."""
 
     def config(directory: Path, port: int) -> str:
-        return product.config(directory, port) + 'ui = true\ntelemetry {\n  prometheus_retention_time = "24h"\n}\n'
+        text = product.config(directory, port).replace(
+            "tls_disable", "max_request_json_strings = 100000\n  tls_disable"
+        )
+        return text + 'ui = true\ntelemetry {\n  prometheus_retention_time = "24h"\n}\n'
 
     return replace(product, config=config)
 

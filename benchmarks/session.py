@@ -24,7 +24,7 @@ _SETUP_THREADS = 16
 
 @dataclass(frozen=True, slots=True)
 class Operation:
-    """One row of the table. ``run`` gets the number of the repetition, or the result of ``prepare``, which is not timed.
+    """One row of the table. ``run`` gets the result of ``prepare``, which is not timed.
 
     ``aim`` is the highest acceptable multiple of OpenBao's CPU time. ``only_caveau`` means that OpenBao lacks the
     feature.
@@ -136,7 +136,7 @@ class Session:
         return result.stdout
 
     def find_processes(self) -> None:
-        """Update the running processes that ``cpu_seconds`` counts: the server, ``other_pids`` and their descendants."""
+        """Update the processes that ``cpu_seconds`` counts: the server, ``other_pids`` and their descendants."""
         roots = [
             psutil.Process(pid) for pid in (*([self.server.pid] if self.server.is_running else ()), *self.other_pids)
         ]
