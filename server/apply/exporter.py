@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
+from bisect import insort
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from itertools import groupby
 from operator import itemgetter
@@ -107,7 +109,8 @@ class Exporter:
                 continue
             declared = files.setdefault(item.file, {})
             if isinstance(item.object, GeneratedIdResource):
-                declared.setdefault(item.object.path, []).append(fields)
+                # The server lists them by their random IDs, which differ on another server.
+                insort(declared.setdefault(item.object.path, []), fields, key=_sort_key)
             else:
                 declared[item.object.path] = fields
         await self._warn_about_second_factors()
@@ -244,6 +247,10 @@ class Exporter:
             if actual.get("type") == "external":  # its members come from logins
                 fields = {name: value for name, value in fields.items() if not name.startswith("member_")}
         return {name: value for name, value in fields.items() if value != {} or name in explicit}
+
+
+def _sort_key(fields: Data) -> str:
+    return json.dumps(fields, sort_keys=True, default=str)
 
 
 async def _unless_denied(request: Awaitable[T]) -> T | None:
