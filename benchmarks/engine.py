@@ -67,7 +67,7 @@ def slowdown_rows(idle: list[float], busy: list[float], work: str, target: float
 
 def main(name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan, quick: Plan, workers: int) -> int:
     """Run ``measure(plan, directory, workers)`` and print its rows. ``workers`` is the default of ``--workers``."""
-    parser = argparse.ArgumentParser(description=f"Compare the {name} engines of Caveau and OpenBao on this machine.")
+    parser = argparse.ArgumentParser(description=f"Measure reads next to heavy work of the {name} engine.")
     parser.add_argument("--quick", action="store_true", help="run a shorter benchmark, with less reliable results")
     parser.add_argument("--dir", type=Path, metavar="DIR", help="put the stores under DIR, on a disk")
     parser.add_argument("--workers", type=int, default=workers, metavar="N", help="number of Caveau worker processes")

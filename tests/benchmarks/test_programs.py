@@ -24,8 +24,8 @@ BENCHMARKS = Path(__file__).parents[2] / "benchmarks"
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(
     "program",
-    ["beside", "bodies", "clusters", "compare", "databases", "expiry", "large_secrets", "logins", "memory",
-     "pki", "revocation", "soak", "startup", "sync", "transit"],
+    ["beside", "bodies", "clusters", "compare", "expiry", "large_secrets", "memory",
+     "operations", "pki", "pods", "revocation", "soak", "sync", "transit"],
 )  # fmt: skip
 def test_quick_run_succeeds(program: str) -> None:
     require("wrk", "postgres")
