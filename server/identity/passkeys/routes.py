@@ -163,7 +163,8 @@ class PasskeyLoginRoutes(RouteGroup):
             f"{parent.id}-1",
             "update",
             f"{account.mount.point}login/{account.username}",
-            headers={"User-Agent": parent.headers.get("User-Agent", "")},  # further factors go to sys/mfa/validate
+            # These identify the browser. X-Vault-MFA is omitted, because further factors go to sys/mfa/validate.
+            headers={name: parent.headers.get(name, "") for name in ("Cookie", "User-Agent")},
             remote_address=parent.remote_address,
             peer=parent.peer,
             namespace=parent.namespace,

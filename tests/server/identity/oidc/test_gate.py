@@ -13,6 +13,7 @@ from caveau.framework import Response
 from caveau.server.identity.store import refresh_grants
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
+from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 from caveau.tests.server.overhttp import Client, RawResponse, serving
 
 DAY = 86400
@@ -455,6 +456,17 @@ async def test_another_users_login_ends_the_logins_of_that_browser(server, ann):
     assert await ann.status() == 200
     await ann.log_in("eve")
     assert await ann.status() == 302
+
+
+@pytest.mark.parametrize(("name", "status"), [("ann", 200), ("eve", 302)])
+async def test_a_passkey_login_ends_them_if_it_is_another_users(server, ann, name, status):
+    await server.call("update", "identity/passkey/config", {"origins": [ORIGIN]})
+    device, token, own = Authenticator(), await log_in(server, name), "identity/mfa/self/passkeys"
+    options = (await server.call("update", f"{own}/options", {"password": PASSWORD}, token)).data
+    await server.call("update", f"{own}/add", {"name": "Phone", "credential": device.create(options)}, token)
+    challenge = (await ann.post("identity/passkey/challenge")).json["data"]
+    assert (await ann.post("identity/passkey/login", {"credential": device.sign(challenge)})).status == 200
+    assert await ann.status() == status
 
 
 async def test_another_users_pasted_token_ends_them_when_it_is_used_for_an_application(server, ann):
