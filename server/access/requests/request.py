@@ -134,8 +134,11 @@ class LogicalRequest:
 
     @property
     def is_gate_check(self) -> bool:
-        """Whether a proxy is checking a visitor. One page of an application can cause hundreds of these requests."""
-        return self.op == "read" and bool(self.gate)
+        """Whether a proxy is checking a visitor. One page of an application can cause hundreds of these requests.
+
+        A login listener has no gate. It denies and audits such a request, so the rate limits must apply to it.
+        """
+        return self.op == "read" and bool(self.gate) and not self.login_listener
 
     @property
     def is_authorized(self) -> bool:

@@ -398,6 +398,12 @@ async def test_checks_write_nothing_and_only_logins_and_denials_are_audited(serv
     assert not [value for value in ann.cookies.values() if value[-43:] in text]
 
 
+async def test_a_stranger_at_a_login_listener_gets_no_exemption_from_rate_limits(server):
+    await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+    async with serving(server, role="login") as outside:
+        assert [await Visitor(outside).status() for _ in range(2)] == [403, 429]
+
+
 # The end of access
 
 
