@@ -203,6 +203,8 @@ def test_a_user_logs_in_and_the_application_sees_only_their_identity(page, home,
     identity = [["remote-groups", "family"], ["remote-name", name], ["remote-user", name]]
     for method, body in (("GET", None), ("POST", b"x" * 100_000)):
         assert site.request("/a", cookies | FORGED, method, body) == (200, {"echo": "/a", "identity": identity})
+    hop_by_hop = {"Connection": "Remote-User, keep-alive, remote-groups"}
+    assert site.request("/a", cookies | hop_by_hop) == (200, {"echo": "/a", "identity": identity})
     for public in ("/public", "/feed.xml?a=1"):
         assert site.request(public, FORGED) == (200, {"echo": public, "identity": []})
     assert site.request("/.caveau/callback?code=x", cookies | PAGE) == (302, None)

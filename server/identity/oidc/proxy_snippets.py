@@ -105,7 +105,10 @@ def _caddy(site: _Site) -> str:
     lines += [f"\tcopy_headers {' '.join(_IDENTITY_HEADERS)}"]
     if site.ca_file:  # Debian's Caddy does not know the newer spelling, tls_trust_pool.
         lines += ["\ttransport http {", f"\t\ttls_trusted_ca_certs {site.ca_file}", "\t}"]
-    lines += ["}", "request_header -Remote_*", "request_header -Remote.*", f"reverse_proxy {site.upstream}"]
+    lines += ["}", "request_header -Remote_*", "request_header -Remote.*"]
+    # reverse_proxy removes the headers that Connection names, so a user could hide their identity or their groups.
+    # Debian's Caddy takes an empty replacement for none, and would then overwrite the header, which WebSockets need.
+    lines += ["request_header Connection (?i)remote ignored", f"reverse_proxy {site.upstream}"]
     return f"{site.address.removeprefix('https://')} {{\n" + "".join(f"\t{line}\n" for line in lines) + "}\n"
 
 
