@@ -9,7 +9,7 @@ from ..framework.batches import BATCH_BYTES, in_batches, row_size
 from ..framework.formats.protobuf import Message, field
 
 _MAX_ENTRY_BYTES = 1 << 30
-_VALUE_TAG = b"\x12"  # field 2, with a length
+_KEY_TAG, _VALUE_TAG = b"\x0a", b"\x12"  # fields 1 and 2, each with a length
 
 
 class StorageEntry(Message):
@@ -41,8 +41,10 @@ def encode_entries(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
 
 
 def _encode_head(key: bytes, value_size: int) -> bytes:
-    """Encode an entry up to its value."""
-    head = StorageEntry(key=key).encode() + (_VALUE_TAG + encode_varint(value_size) if value_size else b"")
+    """Encode an entry up to its value. ``StorageEntry`` would copy the value, and is several times slower."""
+    head = _KEY_TAG + encode_varint(len(key)) + key if key else b""
+    if value_size:
+        head += _VALUE_TAG + encode_varint(value_size)
     return encode_varint(len(head) + value_size) + head
 
 
