@@ -16,31 +16,36 @@ _AMBIGUOUS = re.compile(
 _EXPONENT_THRESHOLD = 1e21  # from this value on, integers are written with an exponent, as in Go
 _BINARY_TAG = "tag:yaml.org,2002:binary"
 _BINARY_LINE_LENGTH = 70  # as in Go's YAML library
+_UNLIMITED_WIDTH = 2**31 - 1
+_SURROGATE = re.compile(r"[\ud800-\udfff]")
+_SafeDumper: Any = getattr(yaml, "CSafeDumper", yaml.SafeDumper)
+"""Go's YAML library is a port of libyaml, which is also much faster than PyYAML's own emitter, but may be missing."""
 
 
-class _Dumper(yaml.SafeDumper):
+class _Dumper(_SafeDumper):  # type: ignore[misc]
     def ignore_aliases(self, data: Any) -> bool:
         return True
 
     def choose_scalar_style(self) -> Any:
-        """Leave a single line of base64 without quotes, which PyYAML puts around every scalar that has a tag."""
+        """Leave a single line of base64 without quotes, as libyaml does. Only PyYAML's own emitter calls this."""
         event: Any = self.event
         if event.tag == _BINARY_TAG and not event.style:
             return ""
         return super().choose_scalar_style()
 
 
-def _represent_string(dumper: _Dumper, value: str) -> yaml.Node:
+def _represent_string(dumper: _Dumper, value: str) -> Any:
     """Represent a string as a literal block if it has several lines, and in double quotes if it is ambiguous."""
+    value = _SURROGATE.sub("\ufffd", value)  # YAML cannot represent them, and the Vault CLI replaces them too
     if "\n" in value and "\x85" not in value:
         return dumper.represent_scalar("tag:yaml.org,2002:str", value, style="|")
-    resolved: str = dumper.resolve(yaml.ScalarNode, value, (True, False))  # type: ignore[no-untyped-call]
+    resolved: str = dumper.resolve(yaml.ScalarNode, value, (True, False))
     # U+0085 is a line break in YAML.
     ambiguous = resolved != "tag:yaml.org,2002:str" or _AMBIGUOUS.fullmatch(value) or "\x85" in value
     return dumper.represent_scalar("tag:yaml.org,2002:str", value, style='"' if ambiguous else None)
 
 
-def _represent_decimal(dumper: _Dumper, value: float) -> yaml.Node:
+def _represent_decimal(dumper: _Dumper, value: float) -> Any:
     """Represent a float as Go does: as an integer if it is whole and small enough."""
     if value.is_integer() and abs(value) < _EXPONENT_THRESHOLD:
         return dumper.represent_int(int(value))
@@ -50,7 +55,7 @@ def _represent_decimal(dumper: _Dumper, value: float) -> yaml.Node:
     return dumper.represent_scalar("tag:yaml.org,2002:float", text)
 
 
-def _represent_binary(dumper: _Dumper, data: bytes) -> yaml.Node:
+def _represent_binary(dumper: _Dumper, data: bytes) -> Any:
     """Represent bytes as a base64 ``!!binary`` scalar. Long values are wrapped in a literal block."""
     encoded = base64.b64encode(data).decode()
     if len(encoded) < _BINARY_LINE_LENGTH:
@@ -72,7 +77,8 @@ def natural_sort_key(key: str) -> list[tuple[int, int | str]]:
 
 def dump(value: Any) -> str:
     """Encode ``value`` as YAML, with map keys in natural order and without a document end marker."""
-    text = str(yaml.dump(_sort_naturally(value), Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=2**31))
+    ordered = _sort_naturally(value)
+    text = str(yaml.dump(ordered, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=_UNLIMITED_WIDTH))
     return text.removesuffix("...\n") if text.endswith("\n...\n") else text
 
 
