@@ -121,6 +121,7 @@ def parse(text: str, on_number: Callable[[str, int], None] | None = None) -> Blo
 
 
 _SPACE: Final = " \t\r\n"
+_BLANK_STARTS: Final = frozenset(_SPACE + "#/")
 _BLANK = re.compile(r"(?:[ \t\r\n]+|\#[^\n]*|//[^\n]*|/\*(?s:.*?)\*/)*")
 _JSON_BLANK = re.compile(r"[ \t\r\n]*")
 _WORD = re.compile(r"[^\W\d][\w.\-]*")
@@ -156,6 +157,9 @@ class _Parser:
 
     def peek(self) -> str:
         """Skip white space and comments, and return the next character, or ``""`` at the end."""
+        char = self.text[self.position : self.position + 1]
+        if char not in _BLANK_STARTS:
+            return char
         blank = (_JSON_BLANK if self.json else _BLANK).match(self.text, self.position)
         assert blank is not None
         self.position = blank.end()
