@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -45,6 +44,8 @@ def apply(run: Invocation) -> int:
 
 def _run_plan(run: Invocation, *, execute: bool) -> Plan:
     """Load the configuration and plan it. With ``execute``, also apply it. Raises CommandError on failure."""
+    import asyncio  # slow to import, and ``policy`` imports this module
+
     from ...server.apply.api import ApiError
     from ...server.apply.entry import ConfigFilesError
 
@@ -60,6 +61,8 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
     After applying, the returned plan lists only the changes that were made, and includes the errors of those that
     failed.
     """
+    import asyncio
+
     from ...server.apply.applier import Applier
     from ..http_api import HttpApi
 

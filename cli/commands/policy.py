@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 
 from .. import files, terminal
@@ -75,7 +74,7 @@ def format_(run: Invocation) -> int:
     try:
         parse_policy("", source)
         formatted_source = format_hcl(source)
-        if not is_equivalent(source, formatted_source):
+        if formatted_source != source and not is_equivalent(source, formatted_source):
             raise CommandError(f"{path} was not changed: formatting would change its meaning", 1)
     except (InvalidRequest, hcl.HclError) as e:
         raise CommandError(str(e), 1) from e
@@ -89,6 +88,8 @@ def format_(run: Invocation) -> int:
 
 def test(run: Invocation) -> int:
     """Run the policy tests in a configuration directory, without a server."""
+    import asyncio  # slow to import, and the other subcommands do not need it
+
     from ...server.apply.entry import ConfigFilesError
     from ...server.apply.permissions import check_files
 

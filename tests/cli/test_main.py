@@ -65,7 +65,7 @@ def test_commands_start_without_the_servers_libraries() -> None:
         "import sys; from caveau.cli.main import main; main(['{}']); "
         "print(sorted({{'aiohttp', 'cryptography', 'yaml', 'asyncio', 'orjson', 'caveau.server'}} & set(sys.modules)))"
     )
-    for command in ("version", "kv", "status"):
+    for command in ("version", "kv", "policy", "status"):
         result = subprocess.run([sys.executable, "-c", code.format(command)], capture_output=True, text=True)
         assert result.stdout.splitlines()[-1] == "[]", command
     light = code.replace("'aiohttp'", "'http.client', 'ssl', 'dataclasses', 'argparse', 'aiohttp'").format("version")
