@@ -92,9 +92,9 @@ def test_a_full_disk_is_an_error_but_a_closed_stream_is_not() -> None:
 @pytest.mark.parametrize("unbuffered", ["", "1"])
 def test_a_value_of_which_only_a_part_could_be_written_is_an_error(tmp_path: Path, unbuffered: str) -> None:
     """The container image sets PYTHONUNBUFFERED. Python then writes once, and ignores how much of it was written."""
-    with serving(StubResponse(200, {"data": {"a": "x" * 100_000}})) as stub:
+    with serving(StubResponse(200, {"data": {"a": "x" * 100_000}})) as stub:  # without -B, it truncates .pyc files too
         result = subprocess.run(
-            f"ulimit -f 10; {sys.executable} -m caveau read -address={stub.address} -field=a b >{tmp_path}/out",
+            f"ulimit -f 10; {sys.executable} -B -m caveau read -address={stub.address} -field=a b >{tmp_path}/out",
             shell=True, executable="/bin/bash", capture_output=True, text=True, env={"PYTHONUNBUFFERED": unbuffered},
         )  # fmt: skip
     assert (result.returncode, result.stderr) == (1, "standard output: File too large\n")
