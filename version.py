@@ -17,15 +17,16 @@ def version() -> str:
     commit = _commit(os.path.join(here, ".git"))
     if commit:
         return f"{RELEASE}+g{commit[:8]}"
-    for line in _read(here, "PKG-INFO").splitlines():  # of an unpacked source package, from which a wheel is built
-        if line.startswith("Version: "):
-            return line.removeprefix("Version: ")
-    from importlib import metadata
+    from glob import glob
 
-    try:
-        return metadata.version("caveau")
-    except metadata.PackageNotFoundError:
-        return RELEASE
+    # PKG-INFO is in an unpacked source package, from which a wheel is built. The metadata of an installed wheel is
+    # next to this package. importlib.metadata would also find it, but costs every server a megabyte of memory.
+    parent = os.path.dirname(here)
+    for path in (os.path.join(here, "PKG-INFO"), *glob("caveau-*.dist-info/METADATA", root_dir=parent)):
+        for line in _read(parent, path).splitlines():
+            if line.startswith("Version: "):
+                return line.removeprefix("Version: ")
+    return RELEASE
 
 
 def _commit(git: str) -> str:

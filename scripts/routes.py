@@ -1,12 +1,14 @@
-"""Write what the server and the CLI must know about routes without importing their handlers.
+"""Write what the server and the CLI must know about routes and plugins without importing them.
 
-Run this after you add, move or remove a route of ``sys/`` or ``identity/``, change its flags, or change the kernel.
+Run this after you add, move or remove a route of ``sys/`` or ``identity/``, change its flags, or change the kernel
+or the entry points in ``pyproject.toml``.
 """
 
 from __future__ import annotations
 
 import re
 import textwrap
+import tomllib
 from importlib import import_module
 from pathlib import Path
 
@@ -71,6 +73,20 @@ def _table(name: str, selected: list[Group], groups: list[Group]) -> str:
     return "\n".join([f"{name} = (", *rows, ")  # fmt: skip\n"])
 
 
+def _plugin_index() -> str:
+    groups = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]
+    lines = ['"""Caveau\'s own entry points. scripts/routes.py generates this file from pyproject.toml."""\n']
+    lines.append("ENTRY_POINTS = {")
+    for group, points in groups.items():
+        if group.startswith("caveau."):
+            lines += [
+                f'    "{group}": {{',
+                *(f'        "{name}": "{value}",' for name, value in points.items()),
+                "    },",
+            ]
+    return "\n".join([*lines, "}\n"])
+
+
 def generated_files() -> dict[Path, str]:
     """Return the text that each generated file should have."""
     system, identity = find_groups("sys"), find_groups("identity")
@@ -92,7 +108,11 @@ def generated_files() -> dict[Path, str]:
     }
     rows = "".join(f'    r"{pattern}",\n' for pattern in sorted(patterns))
     sudo_routes = f'"""The paths that require ``sudo``. {_NOTICE}"""\n\nPATTERNS = (\n{rows})\n'
-    return {ROOT / "server/wiring/route_index.py": index, ROOT / "cli/sudo_routes.py": sudo_routes}
+    return {
+        ROOT / "server/wiring/route_index.py": index,
+        ROOT / "cli/sudo_routes.py": sudo_routes,
+        ROOT / "server/mounts/plugin_index.py": _plugin_index(),
+    }
 
 
 if __name__ == "__main__":

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from importlib.metadata import version
 
 from ..errors import CaveauError
 
@@ -22,7 +21,9 @@ def needs(library: str, part: str) -> Iterator[None]:
     try:
         yield
     except Exception as error:
-        from .install_command import declared_requirements, install_command  # only needed for this message
+        from importlib.metadata import version  # these are needed only for this message
+
+        from .install_command import declared_requirements, install_command
 
         requirement = next((line for line in declared_requirements() if line.startswith(library)), library)
         raise CaveauError(

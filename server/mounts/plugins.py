@@ -3,11 +3,16 @@
 from __future__ import annotations
 
 from functools import cache, lru_cache
-from importlib.metadata import Distribution, EntryPoint, PackageNotFoundError, distribution, entry_points
-from typing import Any
+from importlib import import_module
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
 
 from ... import VAULT_VERSION
 from ...common.errors import InvalidRequest
+from .plugin_index import ENTRY_POINTS
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution, EntryPoint, EntryPoints
 
 BUILTIN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
 """The version that Vault shows for built-in plugins."""
@@ -17,26 +22,38 @@ GROUPS = {"secret": "caveau.engines", "auth": "caveau.auth", "storage": "caveau.
           "audit": "caveau.audit", "database": "caveau.databases"}  # fmt: skip
 
 
+class Builtin(NamedTuple):
+    """One of Caveau's own entry points. It needs no ``importlib.metadata``, which is large and slow to import."""
+
+    value: str
+    dist: None = None
+
+    def load(self) -> Any:
+        module, _, attribute = self.value.partition(":")
+        return attrgetter(attribute)(import_module(module))
+
+
+Plugin: TypeAlias = "Builtin | EntryPoint"
+
+
 @lru_cache(maxsize=len(GROUPS))
-def installed(kind: str) -> dict[str, EntryPoint]:
+def installed(kind: str) -> dict[str, Plugin]:
     """Return the installed entry points of one kind (secret, auth, storage, seal, audit or database), by name."""
-    points = {point.name: point for point in entry_points(group=GROUPS[kind])}
-    return points | {name: point for (group, name), point in _builtin_entry_points().items() if group == GROUPS[kind]}
+    points: dict[str, Plugin] = {point.name: point for point in _entry_points(kind)}
+    return points | {name: Builtin(value) for name, value in ENTRY_POINTS[GROUPS[kind]].items()}
 
 
-@lru_cache(maxsize=1)
-def _builtin_entry_points() -> dict[tuple[str, str], EntryPoint]:
-    """Return Caveau's own entry points by group and name, without searching all installed distributions."""
-    try:
-        return {(point.group, point.name): point for point in distribution(_DISTRIBUTION).entry_points}
-    except PackageNotFoundError:
-        return {}
+def _entry_points(kind: str) -> EntryPoints:
+    from importlib.metadata import entry_points
+
+    return entry_points(group=GROUPS[kind])
 
 
-def find(kind: str, name: str) -> EntryPoint | None:
+def find(kind: str, name: str) -> Plugin | None:
     """Return the entry point for a name, or None if it is not installed. Built-in ones cannot be overridden.
     This blocks."""
-    return _builtin_entry_points().get((GROUPS[kind], name)) or installed(kind).get(name)
+    value = ENTRY_POINTS[GROUPS[kind]].get(name)
+    return Builtin(value) if value else installed(kind).get(name)
 
 
 def load(kind: str, name: str) -> Any:
@@ -50,11 +67,11 @@ def load(kind: str, name: str) -> Any:
         raise InvalidRequest(f"{kind} plugin {name!r} cannot be loaded: {error}") from error
 
 
-def is_builtin(point: EntryPoint) -> bool:
+def is_builtin(point: Plugin) -> bool:
     return point.value.partition(".")[0] == _DISTRIBUTION
 
 
-def version(point: EntryPoint) -> str:
+def version(point: Plugin) -> str:
     """Return the version of the plugin's distribution, in Vault's format."""
     if is_builtin(point):
         return BUILTIN_VERSION
@@ -72,5 +89,5 @@ def needs_restart(kind: str, name: str) -> bool:
     point = find(kind, name)
     if point is None or is_builtin(point):
         return False
-    current = [f"v{other.dist.version}" for other in entry_points(group=GROUPS[kind], name=name) if other.dist]
+    current = [f"v{other.dist.version}" for other in _entry_points(kind).select(name=name) if other.dist]
     return version(point) not in current

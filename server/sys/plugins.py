@@ -6,7 +6,6 @@ import asyncio
 import uuid
 from collections.abc import Sequence
 from functools import partial
-from importlib.metadata import EntryPoint
 from typing import Annotated, Any
 
 from ...common.errors import CaveauError, InvalidRequest, MultipleErrors, NotFound, UnsupportedOperation, existing
@@ -64,7 +63,7 @@ _MOUNT_TABLES = {"auth": ("auth",), "secret": ("mounts",), "unknown": ("auth", "
 """The mount tables to search for each plugin type."""
 
 
-async def _python_plugins(kind: str) -> dict[str, EntryPoint]:
+async def _python_plugins(kind: str) -> dict[str, plugins.Plugin]:
     installed = await asyncio.to_thread(plugins.installed, kind)  # the first call reads files
     return {name: point for name, point in sorted(installed.items()) if name not in _INTERNAL_PLUGINS}
 
@@ -84,7 +83,7 @@ def _format_pin(listed: catalog.CatalogEntry) -> dict[str, Any]:
     return {"name": listed.name, "type": listed.kind, "version": listed.pinned}
 
 
-def _describe_python_plugin(kind: str, name: str, point: EntryPoint) -> dict[str, Any]:
+def _describe_python_plugin(kind: str, name: str, point: plugins.Plugin) -> dict[str, Any]:
     builtin = plugins.is_builtin(point)
     return {
         "builtin": builtin,
@@ -168,7 +167,7 @@ class PluginRoutes(RouteGroup):
                 "command": registration.command,
             }
         else:
-            point = existing((await _python_plugins(kind)).get(p.name))
+            point: plugins.Plugin = existing((await _python_plugins(kind)).get(p.name))
             data = {
                 "args": None,
                 "command": "",

@@ -14,8 +14,8 @@ from caveau.tests.server.running import ServerProcess, port_of
 pytestmark = pytest.mark.heavy
 
 UNUSED = """
-    aiohttp aiosqlite Crypto cryptography.x509 jwt psutil pysyncobj sqlalchemy caveau.framework.clients.http_client
-    caveau.auth caveau.clouds caveau.framework.help
+    aiohttp aiosqlite Crypto cryptography.x509 importlib.metadata jwt psutil pysyncobj sqlalchemy
+    caveau.auth caveau.clouds caveau.framework.clients.http_client caveau.framework.help
     caveau.storage.raft caveau.storage.repair.salvage caveau.storage.snapshots
     caveau.server.audit.entry caveau.server.cluster.leadership caveau.server.events caveau.server.http.ui.files
     caveau.server.identity.grants caveau.server.identity.mfa.login caveau.server.identity.oidc.routes
