@@ -107,9 +107,10 @@ def deliver(
             Target(directory, path).mark(change.new.user)
         if path in committed.edited_files and committed.files[path] != state.files.get(path):
             announce(directory, describe_edits(path, change.baseline))
-        if path not in state.files:
+        has_secret = change.file.is_key or not change.file.is_certificate
+        if has_secret and path not in state.files:
             _warn_about_git(directory / path)
-        if not change.old and change.new.mode & stat.S_IROTH:
+        if has_secret and not change.old and change.new.mode & stat.S_IROTH:
             _describe_readers(directory / path)
         if change.old and change.file.mode < 0 and change.old.mode & ~change.new.mode & stat.S_IROTH:
             announce(directory, f'Other users can no longer read {path}. If a container must, set mode = "0644".')

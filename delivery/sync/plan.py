@@ -202,8 +202,9 @@ def _has_planted_permissions(state: State, file: File, target: Target, old: Cont
 
 
 def _closed(file: File, content: Content) -> Content:
-    """Deny other users an env file without a ``mode``. Containers often read the other files as another user."""
-    return content._replace(mode=content.mode & ~stat.S_IRWXO) if file.is_env and file.mode < 0 else content
+    """Deny other users an env file or a key without a ``mode``. Containers often read other files as another user."""
+    is_private = (file.is_env or file.is_key) and file.mode < 0
+    return content._replace(mode=content.mode & ~stat.S_IRWXO) if is_private else content
 
 
 def _with_permissions(file: File, data: bytes, old: Content | None) -> Content:

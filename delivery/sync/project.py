@@ -54,6 +54,10 @@ class File(NamedTuple):
     def is_certificate(self) -> bool:
         return self.secrets[0].startswith(CERTIFICATE_PREFIX)
 
+    @property
+    def is_key(self) -> bool:
+        return self.is_certificate and self.field == "private_key"
+
 
 class Project(NamedTuple):
     directory: Path

@@ -139,6 +139,9 @@ def test_a_mistake_in_the_command_line_changes_nothing(host):
         (f"-certificate={WIKI}", "-no-command"),
         (f"-certificate={WIKI}", "-command=", "either"),
         (f"-certificate={WIKI}", "-command=a && b", "without a shell"),
+        (f"-certificate={WIKI}", "-command=a 'b'; c", "without a shell"),
+        (f"-certificate={WIKI}", "-command=a >/dev/null", "without a shell"),
+        (f"-certificate={WIKI}", "-command=kill -HUP $(cat pid)", "without a shell"),
         (f"-certificate={WIKI}", "-command=a 'b", "unclosed"),
         (f"-certificate={WIKI}", "secret/nas/app", "separate commands"),
         ("-key-file=a", "secret/nas/app", "needs -certificate"),
@@ -151,6 +154,26 @@ def test_a_mistake_in_the_command_line_changes_nothing(host):
     ):
         assert message in host.sync(*ADD, flag, code=2)
     assert (list(Path().iterdir()), issued(host)) == ([], 0)
+
+
+def test_a_command_can_have_quoted_shell_characters(host):
+    host.sync("add", f"-certificate={WIKI}", r"""-command=touch ';' "a\"|b" c\&""")
+    assert {";", 'a"|b', "c&"} <= {path.name for path in Path().iterdir()}
+
+
+def test_other_users_cannot_read_a_key_that_replaces_a_readable_file(host):
+    files = Path("tls.crt"), Path("tls.key")
+    for path in files:
+        path.write_text("self-signed")
+        path.chmod(0o644)
+    assert "can no longer read tls.key" in host.sync(*ADD, "-force")
+    assert [path.stat().st_mode & 0o777 for path in files] == [0o644, 0o640]
+
+
+def test_only_the_key_is_treated_as_a_secret_in_git(host):
+    subprocess.run(["git", "init", "--quiet"], check=True)
+    (warning,) = [line for line in host.sync(*ADD).splitlines() if "Git would commit" in line]
+    assert "tls.key" in warning
 
 
 def test_a_project_file_needs_a_command_for_its_certificate(host):
