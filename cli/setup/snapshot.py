@@ -284,14 +284,15 @@ async def _read_address(view: ReadView, port: int) -> SavedAddress | None:
     """Return the stored address. Without one, infer it from the passkey origin or the server's latest certificate."""
     from ...server.config.public_address import ADDRESS_KEY, PublicAddress
     from ...server.identity.store.passkey_records import CONFIG_NAME, PasskeyStore
-    from ...server.mounts.layout import ROOT
-    from ...server.process.certificates.mount import STORAGE_PREFIX
+    from ...server.mounts.layout import LISTENER_CERTIFICATES, ROOT
     from ...server.process.certificates.pair import CertificatePair
 
     if raw := await view.get(ADDRESS_KEY):
         stored = PublicAddress.load(raw)
         return SavedAddress(Endpoint.from_metadata(stored.url, stored.metadata, port), stored.names, is_stored=True)
-    pems = [pem for name in await view.list(STORAGE_PREFIX) if (pem := await view.get(STORAGE_PREFIX + name))]
+    pems = [
+        pem for name in await view.list(LISTENER_CERTIFICATES) if (pem := await view.get(LISTENER_CERTIFICATES + name))
+    ]
     latest = max(pems, key=lambda pem: CertificatePair(pem).certificate.not_valid_before_utc, default=b"")
     names = tuple(name for name in certified_names(latest) if name not in LOCAL_NAMES)
     party = await PasskeyStore(ROOT.prefix).config.get(view, CONFIG_NAME)

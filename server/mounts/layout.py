@@ -50,6 +50,7 @@ AMBIGUOUS_POLICIES = "core/ambiguous-policies/"
 TOKEN_SALT_KEY = f"namespaces/{ROOT_NAMESPACE_ID}/sys/token/salt"
 CLUSTER_KEY = "core/cluster"
 ENTITY_INDEX_KEY = "core/entity-index"
+LISTENER_CERTIFICATES = f"namespaces/{ROOT_NAMESPACE_ID}/sys/certificate/"
 NAMESPACES = "core/namespaces/"
 MACHINE_CERTIFICATES = "identity/machine-certificates/"  # below the prefix of each namespace
 MACHINE_REPORTS = "identity/machine-report/"  # below the prefix of each namespace

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import asyncio
-import socket
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
-from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest, NotFound
 from ..access.tokens.entry import TokenEntry
@@ -139,19 +136,9 @@ async def _server_ca(s: Scope) -> ServerCa:
 
 
 async def _server_names(s: Scope) -> list[str]:
-    """Return the host names of all nodes. Of a node that does not respond, only the cluster address is known."""
-    config, ha = s.core.config, s.core.ha
-    names = [socket.gethostname(), *s.core.public_address.value.names]
-    names += [name for listener in config.listeners for name in listener.tls_acme_domains]
-    addresses = [config.api_addr, config.cluster_addr]
-    if ha is not None:
-        members = await ha.members()
-        nodes = [
-            node for node in await asyncio.gather(*(ha.fetch_node_info(each, again=False) for each in members)) if node
-        ]
-        names += [node.hostname for node in nodes]
-        addresses += [*(member.address for member in members), *(node.api_addr for node in nodes)]
-    return names + [urlsplit(f"//{address.rpartition('//')[2]}").hostname or "" for address in addresses]
+    from .server_names import server_names  # loaded on first use
+
+    return await server_names(s)
 
 
 KERNEL_SERVICES: Services = {

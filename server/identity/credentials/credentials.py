@@ -56,12 +56,14 @@ _DAMAGED_CODES_WARNING: Final = (
     f"Unused join codes that the account has issued stay valid, because their list is damaged. {_DAMAGED_ADVICE}"
 )
 _DAMAGED_PASSKEYS_WARNING: Final = f"Any passkeys of the user were kept, because a record is damaged. {_DAMAGED_ADVICE}"
-UNTRACKED_NOTICE: Final = (
-    "This does not revoke the orphan tokens, wrapping tokens, secret IDs, certificates or logins that the account may "
+_NOTICE_TEMPLATE: Final = (
+    "This does not revoke the orphan tokens, wrapping tokens, secret IDs, {} or logins that the account may "
     "have created, and the secrets that it has read stay known. After a theft, look for them in the audit log."
 )
+UNTRACKED_NOTICE: Final = _NOTICE_TEMPLATE.format("certificates")
 """Nothing records who created these, and past permissions are unknown, so every revocation of an account says this.
 It is not a warning, because clients take those to mean that a step was skipped."""
+MACHINE_NOTICE: Final = _NOTICE_TEMPLATE.format("certificates other than those from caveau sync,")
 
 
 class Event(Enum):

@@ -72,8 +72,7 @@ class CertificateNameRoutes(MachineGroup):
         The caller must also be allowed to read and update the machine's AppRole, and to use sign-verbatim of the PKI
         mount. The name cannot be a wildcard, an IP address, or a name of the server or of another machine.
         """
-        if parse_name(p.name) != p.name:  # A policy must see the only spelling.
-            raise InvalidRequest("write the name without spaces and without a final dot")
+        _require_only_spelling(p.name)
         if not p.machine:
             raise InvalidRequest("machine is required")
         view, subrequests, certificates = root_view(req), Subrequests(req), self.machine_certificates
@@ -104,6 +103,7 @@ class CertificateNameRoutes(MachineGroup):
     @delete("certificate-name/{name:segment}", loses="details", revokes=True, not_in_vault=True)
     async def delete_certificate_name(self, req: CoreRequest, p: NameParams) -> Response | None:
         """Take a name away from its machine, and revoke the machine's certificates that have it."""
+        _require_only_spelling(p.name)
         if (assignment := await self._holder_of(req, p.name)) is None:
             return None
         warnings = await self.machine_certificates.remove_name(root_view(req), *assignment, p.name)
@@ -144,6 +144,12 @@ class CertificateNameRoutes(MachineGroup):
                 "mount with pki_mount, which is -pki-mount in the CLI"
             )
         return existing(mount)
+
+
+def _require_only_spelling(name: str) -> None:
+    """A policy must see the name as it is stored, and a deletion must not miss it."""
+    if parse_name(name) != name:
+        raise InvalidRequest("write the name without spaces and without a final dot")
 
 
 async def _has_issuer(req: CoreRequest, mount: Mount) -> bool:

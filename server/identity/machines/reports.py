@@ -184,7 +184,7 @@ class MachineReports:
                 if due and project["failure"]:
                     causes[0] = (project["failing_since"], f"{causes[0][1]}, and {blocked}")
                 # The time of a revocation is unknown, so a host has an hour from its last report.
-                causes += [(max(due_time, last_seen), blocked) for due_time in due.values()]
+                causes += [(due_time or last_seen, blocked) for due_time in due.values()]
                 if late := [cause for since, cause in causes if 0 < since <= now - _OVERDUE_SECONDS]:
                     overdue.append(f"{name} on {host_name}: {late[0]}")
         return overdue

@@ -33,7 +33,7 @@ from ...access.tokens.entry import login_key
 from ...access.tokens.tokens import TokenEntry, TokenStore
 from ...config.public_address import parse_url
 from ...mounts.mounts import Mount
-from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
+from ..credentials.credentials import MACHINE_NOTICE, CredentialRevoker, Event
 from ..credentials.issued_join_codes import IssuedJoinCodes
 from ..credentials.machine_certificates import MachineCertificates, holder_key
 from ..credentials.sessions import REVOKE_PATH, Scope, Sessions
@@ -283,7 +283,7 @@ class MachineRoutes(MachineGroup):
         offboard = cast(Handler, partial(self.offboarding.offboard, removed_login=login))
         offboarded = await subrequests.send("update", f"identity/entity/id/{entity.id}/offboard", handler=offboard)
         report = offboarded.data  # not a copy, because the leases are added after the commit
-        report["name"] = machine.name
+        report |= {"name": machine.name, "notice": MACHINE_NOTICE}
         report["revoked_sessions"] += response.data["revoked_sessions"]
         for name in ("disabled_webhooks", "readable_secrets"):
             report[name] = sorted({*report[name], *response.data[name]})
@@ -349,7 +349,7 @@ class MachineRoutes(MachineGroup):
             warnings += search_warnings + revoked.warnings
         report = {
             "disabled_webhooks": sorted(webhooks),
-            "notice": UNTRACKED_NOTICE,
+            "notice": MACHINE_NOTICE,
             "readable_secrets": sorted(secrets),
             "revoked_sessions": sessions,
         }

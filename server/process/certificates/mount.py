@@ -20,7 +20,7 @@ from ....framework.tls.name_constraints import forbidden_names
 from ....framework.toolkit.intact_reads import get_intact
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...clock.server_clock import ServerClock
-from ...mounts.layout import ROOT
+from ...mounts.layout import LISTENER_CERTIFICATES
 from ...mounts.mounts import Mount, Router
 from ...namespaces.tenant import Tenant
 from .pair import CertificatePair, CertificateRequest
@@ -28,7 +28,6 @@ from .pair import CertificatePair, CertificateRequest
 _CERTIFICATE_TTL_SECONDS = 30 * 86400  # requested lifetime, if the issuer's certificate is valid that long
 _MAX_CERTIFICATE_TTL_SECONDS = 820 * 86400  # Apple's clients reject a lifetime of more than 825 days
 _TOKEN_TTL_SECONDS = 60
-STORAGE_PREFIX = f"{ROOT.prefix}sys/certificate/"
 
 
 async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> CertificatePair:
@@ -38,7 +37,7 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
     """
     if tenant is None:
         raise Unavailable("the server is sealed")
-    key = STORAGE_PREFIX + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
+    key = LISTENER_CERTIFICATES + hashlib.sha256("\n".join(sorted(names)).encode()).hexdigest()
     postdated = None
     if (shared := await tenant.store.get(key)) is not None:
         pair = CertificatePair(shared)
@@ -56,7 +55,8 @@ async def obtain(tenant: Tenant | None, path: str, names: Sequence[str]) -> Cert
 
 async def shared_certificates(tenant: Tenant) -> tuple[str, ...]:
     """Return the paths, relative to their mounts, of the latest certificates that were issued to listeners."""
-    stored = [await get_intact(tenant.store, STORAGE_PREFIX + name) for name in await tenant.store.list(STORAGE_PREFIX)]
+    names = await tenant.store.list(LISTENER_CERTIFICATES)
+    stored = [await get_intact(tenant.store, LISTENER_CERTIFICATES + name) for name in names]
     return tuple(f"cert/{_serial(CertificatePair(pem).certificate).replace(':', '-')}" for pem in stored if pem)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import replace
 
 import pytest
@@ -11,6 +12,7 @@ from caveau.server.identity.credentials import machine_certificates
 from caveau.server.identity.credentials.credentials import KINDS, Event
 from caveau.server.identity.machines import certificate_name_routes, certificate_names
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
+from caveau.server.process.certificates import mount as listener_certificates
 from caveau.tests.server.damaging import damage
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import allow
@@ -154,6 +156,26 @@ async def test_a_name_that_the_server_takes_later_is_no_longer_issued(server, ho
     assert await host.issue(LDAP)
 
 
+async def test_the_names_in_a_listeners_certificate_file_are_the_servers(server, tmp_path):
+    await server.call("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    body = {"common_name": "secrets.lan", "alt_names": "safe.lan,*.home.arpa"}
+    issued = await server.call("update", "pki/issue/any", body)
+    await asyncio.to_thread((tmp_path / "tls.crt").write_text, issued.data["certificate"])
+    listeners = tuple(ListenerConfig(tls_cert_file=str(tmp_path / name)) for name in ("missing.crt", "tls.crt"))
+    server.core.config = replace(server.core.config, listeners=listeners)
+    with pytest.raises(InvalidRequest, match="name of this server"):
+        await Host(server).join(names=["safe.lan"])
+    assert await (await Host(server).join()).issue()
+
+
+async def test_the_names_of_another_nodes_listener_are_the_servers_while_it_is_down(server):
+    await listener_certificates.obtain(server.tenant, "pki", ["node2.lan", "10.0.0.2"])
+    with pytest.raises(InvalidRequest, match="name of this server"):
+        await Host(server).join(names=["node2.lan"])
+    server.clock.advance(31 * DAY)  # The node has been retired.
+    assert await (await Host(server).join(names=["node2.lan"])).issue("node2.lan")
+
+
 async def test_only_the_machines_own_login_gets_its_names(server, host):
     other, nameless = await Host(server).join("web", [GIT]), await Host(server).join("db", [])
     for applicant, names in ((other, [WIKI]), (other, [GIT, WIKI]), (nameless, [WIKI]), (host, [f"a.{WIKI}"])):
@@ -200,6 +222,11 @@ async def test_removing_a_name_revokes_only_its_certificates_and_needs_no_permis
     assert (await server.call("list", NAMES)).data["keys"] == [WIKI]
 
 
+async def test_removing_a_name_in_another_spelling_does_not_look_like_a_success(server, host):
+    with pytest.raises(InvalidRequest, match="final dot"):
+        await server.call("delete", f"{NAMES}{WIKI}.")
+
+
 async def merge(host):
     target = (await host.server.call("update", "identity/entity")).data["id"]
     await host.server.call("update", "identity/entity/merge", {"from_entity_ids": [host.id], "to_entity_id": target})
@@ -237,6 +264,11 @@ async def test_an_event_revokes_what_the_table_says(server, host, event, cause):
         is_released = True
     expected = [event in kind.revoked_by for kind in KINDS if kind.folder == MACHINE_CERTIFICATES]
     assert [await is_revoked(server, issued), is_released] == expected
+
+
+@pytest.mark.parametrize(("route", "body"), [("remove", {}), ("join-code", {"revoke": True})])
+async def test_the_notice_does_not_deny_that_the_certificates_are_revoked(server, host, route, body):
+    assert "other than those from caveau sync" in (await server.call("update", f"{NAS}/{route}", body)).data["notice"]
 
 
 async def test_removing_another_login_of_the_entity_revokes_nothing(server, host):
@@ -286,6 +318,16 @@ async def test_a_certificate_is_due_after_20_days_and_an_hour_later_a_problem(se
     await host.report(await host.issue())
     await host.report(await host.issue(), failure="pending")
     assert ((await show(server))["status"], await problems(server, 60)) == ("pending", {})
+
+
+async def test_a_host_that_keeps_reporting_a_due_certificate_is_a_problem(server, host):
+    issued = await host.issue()
+    server.clock.advance(20 * DAY + 3000)
+    await host.report(issued)
+    assert await problems(server, 0) == {}
+    server.clock.advance(700)
+    await host.report(issued)
+    assert "has not been renewed" in str(await problems(server, 0))
 
 
 @pytest.mark.parametrize("cause", ["revoke", "unknown", "other names", "postdated", "issuer gone", "issuer revoked"])
