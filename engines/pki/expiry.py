@@ -1,7 +1,7 @@
 """``config/expiry``: reports the certificates that are about to expire and have no successor.
 
     expiry/names/<digest>/<not before>.<not after>.<serial>    the certificates for a name, oldest first
-    expiry/dismissed/<serial>                                  a certificate whose problem was dismissed, or a machine's
+    expiry/dismissed/<serial>                                  a dismissed certificate, a machine's, or a listener's
 
 The name of a certificate's problem is ``cert/<serial>``. See ``framework/toolkit/expiry.py`` for the other keys.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import AsyncIterator
+from ipaddress import ip_address
 from typing import Annotated, Any, Final, NamedTuple
 
 from cryptography import x509
@@ -31,6 +32,7 @@ from .store import CERTIFICATES, storage_name
 
 _SETTINGS: Final = "config/expiry"
 _NAMES, _DISMISSED = EXPIRY_PREFIX + "names/", EXPIRY_PREFIX + "dismissed/"
+_OF_LISTENER: Final = b"listener"  # a value below _DISMISSED
 
 _DAY_SECONDS: Final = 86400
 _MIN_LIFETIME_SECONDS: Final = 7 * _DAY_SECONDS  # shorter certificates are meant to be abandoned
@@ -85,11 +87,28 @@ class _Leaf(NamedTuple):
 
     @property
     def index_folders(self) -> list[str]:
-        return [f"{_NAMES}{hashlib.sha256(name.encode()).hexdigest()[:32]}/" for name in self.names]
+        return [_index_folder(name) for name in self.names]
+
+    @property
+    def own_names(self) -> list[str]:
+        """The names that only a renewal shares with it. All services of a host have the same IP address."""
+        return [name for name in self.names if not _is_address(name)] or self.names
 
     @property
     def index_entry(self) -> str:
         return f"{max(self.not_before, 0):012}.{max(self.not_after, 0):012}.{self.serial}"
+
+
+def _index_folder(name: str) -> str:
+    return f"{_NAMES}{hashlib.sha256(name.encode()).hexdigest()[:32]}/"
+
+
+def _is_address(name: str) -> bool:
+    try:
+        ip_address(name)
+    except ValueError:
+        return False
+    return True
 
 
 def _names(certificate: x509.Certificate) -> list[str]:
@@ -158,8 +177,12 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
 
     async def on_unmarked(self, storage: View, name: str) -> None:
         leaf = await _load_leaf(storage, name)
-        if leaf and leaf.notice_time is not None and leaf.notice_time > self.clock.time():
+        if leaf is None or leaf.notice_time is None:
+            return
+        if leaf.notice_time > self.clock.time():
             self.system.schedule(storage, leaf.notice_time, name)
+        elif (successor := await self._find_successor(storage, leaf)) and successor.not_after < leaf.not_after:
+            self.system.schedule(storage, successor.not_after, name)  # which shows whether that was only a test
 
     async def expiry_cause(self, storage: ReadView, name: str) -> AdvanceNotice | None:
         leaf, now = await _load_leaf(storage, name), self.clock.time()
@@ -167,13 +190,17 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
             return None
         if not await self.expiry_generation(storage) or await storage.get(_DISMISSED + leaf.serial):
             return None
-        if await self._has_successor(storage, leaf) or await self._is_withdrawn(storage, leaf):
+        if await self._find_successor(storage, leaf) or await self._is_withdrawn(storage, leaf):
             return None
         names = ", ".join(leaf.names[:_MAX_NAMES_IN_CAUSE]) + " and others" * (len(leaf.names) > _MAX_NAMES_IN_CAUSE)
         return describe_expiry(f"the newest certificate for {names or 'an empty subject'}", leaf.not_after, now)
 
     async def dismiss_expiry(self, storage: View, name: str) -> None:
         storage.put(_DISMISSED + name.removeprefix(CERTIFICATES), b"-")
+
+    def mark_as_listeners(self, storage: View, serial: str) -> None:
+        """Record that a certificate belongs to a listener of the server, which reports its own problems."""
+        storage.put(_DISMISSED + storage_name(serial), _OF_LISTENER)
 
     def _watch(self, storage: View, leaf: _Leaf | None) -> None:
         now = self.clock.time()
@@ -191,14 +218,14 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
     def _is_long_expired(self, leaf: _Leaf) -> bool:
         return leaf.not_after + _OVERDUE_SECONDS < self.clock.earliest()
 
-    async def _has_successor(self, storage: ReadView, leaf: _Leaf) -> bool:
-        """Return whether one of the certificate's names has a newer certificate that can take its place.
+    async def _find_successor(self, storage: ReadView, leaf: _Leaf) -> _Leaf | None:
+        """Return a newer certificate that has one of this certificate's names, and can take its place.
 
         The newer one may expire first, as when automatic renewals replace a certificate that was issued for years. But
         once it has expired before this one, it was probably a test, and this one is still in use.
         """
         min_not_after = min(self.clock.time(), leaf.not_after - 1)
-        for folder in leaf.index_folders:
+        for folder in map(_index_folder, leaf.own_names):
             after = leaf.index_entry
             while entries := await storage.list(folder, after, _PAGE_SIZE):
                 for after in entries:
@@ -206,9 +233,16 @@ class ExpiryRoutes(RevocationStore, ExpiringObjects):
                     if int(not_after) <= min_not_after:
                         continue
                     newer = await _load_leaf(storage, CERTIFICATES + serial)
-                    if newer and not await self.revocation_of(storage, newer.certificate):
-                        return True
-        return False
+                    if newer and await self._can_replace(storage, newer, leaf):
+                        return newer
+        return None
+
+    async def _can_replace(self, storage: ReadView, newer: _Leaf, leaf: _Leaf) -> bool:
+        # A listener's renewals say nothing about the other services that share the server's host name. They replace
+        # only its own certificates, which earlier releases have not marked.
+        if await storage.get(_DISMISSED + newer.serial) == _OF_LISTENER and set(newer.names) != set(leaf.names):
+            return False
+        return not await self.revocation_of(storage, newer.certificate)
 
     async def _is_withdrawn(self, storage: ReadView, leaf: _Leaf) -> bool:
         """Return whether the certificate or its CA has been revoked."""

@@ -15,9 +15,11 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ....common.errors import CaveauError, InvalidRequest, NotFound, Unavailable
 from ....framework import Response
+from ....framework.storage import View
 from ....framework.tls.certificates import alternative_names
 from ....framework.tls.name_constraints import forbidden_names
 from ....framework.toolkit.intact_reads import get_intact
+from ....storage.prefix import PrefixView
 from ...access.requests.request import LogicalRequest, new_request_id
 from ...clock.server_clock import ServerClock
 from ...mounts.layout import LISTENER_CERTIFICATES
@@ -167,9 +169,17 @@ async def _sign(
         token=await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS),
         data={"csr": csr, "ttl": int(min(issuer_ttl, max(_CERTIFICATE_TTL_SECONDS, math.ceil(min_ttl))))},
         remote_address="127.0.0.1",
-        also_store=lambda view, response: view.put(key, _pair_from_response(request, response).pem),
+        also_store=lambda view, response: _store_pair(view, mount, key, _pair_from_response(request, response)),
     )
     return _pair_from_response(request, await tenant.hooks.handle(logical_request))
+
+
+def _store_pair(view: View, mount: Mount, key: str, pair: CertificatePair) -> None:
+    from ....engines.pki.expiry import ExpiryRoutes  # a server without a PKI mount does not load it
+
+    view.put(key, pair.pem)
+    if isinstance(mount.engine, ExpiryRoutes):  # and not an external plugin
+        mount.engine.mark_as_listeners(PrefixView(view, mount.prefix), _serial(pair.certificate))
 
 
 def _pair_from_response(request: CertificateRequest, response: Response) -> CertificatePair:

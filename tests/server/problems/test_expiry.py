@@ -240,6 +240,33 @@ async def test_unusable_and_unrelated_certificates_are_no_successors(server):
     assert await listed(server, 26) == [subject]
 
 
+async def test_a_test_certificate_hides_a_problem_only_until_it_expires(server):
+    await create_ca(server)
+    subject = await issue(server, 90)
+    assert await listed(server, 77) == [subject]
+    await issue(server, 1)
+    assert (await listed(server, 0.5), await listed(server, 1)) == ([], [subject])
+
+
+async def test_an_ip_address_identifies_only_a_certificate_without_other_names(server):
+    await create_ca(server)
+    subjects = []
+    for name, ttl in ("10.0.0.5", "30d"), ("wiki.example", "30d"), ("git.example", "90d"):
+        server.clock.advance(1)
+        issued = await server.call("update", "pki/issue/any", {"common_name": name, "ip_sans": "10.0.0.5", "ttl": ttl})
+        subjects.append("pki/cert/" + issued.data["serial_number"].replace(":", "-"))
+    assert await listed(server, 26) == [subjects[1]]
+
+
+async def test_a_listeners_certificate_succeeds_only_those_of_the_listener(server):
+    await create_ca(server)
+    await issue(server, 30, "pi.example", "caveau.example")  # as an earlier release has issued it to the listener
+    subject = await issue(server, 30, "pi.example")
+    assert await listed(server, 20) == []
+    await listener_certificates.obtain(server.tenant, "pki", ["pi.example", "caveau.example"])
+    assert await listed(server, 6) == [subject]
+
+
 async def test_a_revoked_certificate_or_ca_raises_no_alarm(server):
     await create_ca(server)
     early, late, last = [await issue(server, 30, f"{name}.example") for name in ("early", "late", "last")]
