@@ -40,7 +40,7 @@ _GET_OR_LENGTH = (  # the length instead of a long value
     " ELSE v END FROM kv WHERE k = ?"
 )
 _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
-_KEYS = "SELECT k FROM kv WHERE k > ? AND k >= ? AND k < ? ORDER BY k LIMIT ?"
+_KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND typeof(k) = 'text' ORDER BY k LIMIT ?"
 _BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
 _FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
@@ -180,12 +180,20 @@ class Table:
                     connection.close()
 
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
-        """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth."""
-        values = (after, prefix, prefix_end(prefix) if prefix else _MAX_KEY, limit)
+        """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth.
+
+        Raises DamagedFile if the keys under ``prefix`` are out of order. A walk through the whole store gets them as
+        they are, because its purpose may be to find damage.
+        """
+        # The extra row reveals a damaged last key, after which the next call would continue at the wrong position.
+        values = (max(prefix, after + "\0"), prefix_end(prefix) if prefix else _MAX_KEY, limit + 1)
         try:
-            return [key for (key,) in self.reader.execute(_KEYS, values)]
+            keys = [key for (key,) in self.reader.execute(_KEYS, values)]
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
+        if prefix and [prefix, *keys] != sorted([prefix, *keys]):
+            raise damaged_file(self.path, "its keys are out of order")
+        return keys[:limit]
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""

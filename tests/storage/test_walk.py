@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import sqlite3
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
 from caveau.storage.inmem import InmemStore
+from caveau.storage.table import Table
 from caveau.storage.walk import key_batches, list_keys
 
 KEYS = sorted(["a", "a-", "a/", "a//b", "a/b", "a/c/", "a/c/d/e", "a/c0", "a0", "é/日本", "z"])
@@ -20,3 +23,13 @@ async def test_a_walk_continues_after_any_key(prefix, limit):
         walked = [key async for keys in key_batches(minimal, prefix, after, limit) for key in keys]
         assert walked == [key for key in KEYS if key.startswith(prefix) and key > after]
         assert await list_keys(minimal, prefix, after, limit) == walked[:limit]
+
+
+def test_a_walk_does_not_read_the_rows_before_its_prefix(tmp_path):
+    with closing(sqlite3.connect(":memory:")) as reader:
+        reader.execute("CREATE TABLE kv (k TEXT PRIMARY KEY, v) WITHOUT ROWID")
+        reader.executemany("INSERT INTO kv VALUES (?, '')", [(f"a/{number}",) for number in range(1000)] + [("b/1",)])
+        steps = []
+        reader.set_progress_handler(lambda: steps.append(1), 1)
+        assert Table(tmp_path, reader).keys("b/", "", 10) == ["b/1"]
+    assert len(steps) < 200
