@@ -21,7 +21,7 @@ from .health import health_of
 from .listing import merge_changes, prefix_end
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
-from .walk import list_keys
+from .walk import key_batches, list_keys
 
 if TYPE_CHECKING:
     from .transaction import Transaction
@@ -145,6 +145,10 @@ class DurableView:
         """List the durable children of ``prefix``, like ``ReadView.list``."""
         return await self._list(prefix, after, limit, None)
 
+    async def list_tree(self, prefix: str) -> Names:
+        """List the durable keys at any depth under ``prefix``, relative to it."""
+        return await self._list(prefix, "", 0, None, deep=True)
+
     async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Implement ``ListsKeys.keys``, ignoring commits in flight."""
         try:
@@ -214,11 +218,11 @@ class DurableView:
             await barrier.check_entry(hidden)
             raise CorruptEntry(hidden)  # not DamagedEntry, because the value is intact and must not be skipped
 
-    async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None) -> Names:
+    async def _list(self, prefix: str, after: str, limit: int, txn: Transaction | None, *, deep: bool = False) -> Names:
         """List the children of ``prefix``, retrying if a concurrent commit invalidates the result.
 
         With ``txn``, the listing includes commits in flight and the transaction's own writes. Otherwise it shows only
-        durable data.
+        durable data. With ``deep``, it has all keys in the subfolders, and ``after`` and ``limit`` are not supported.
         """
         if not prefix.isascii() or not after.isascii():
             validate_key(prefix + after)
@@ -235,7 +239,10 @@ class DurableView:
             self._scans.add(scan)
             started = perf_counter()
             try:
-                names = await self._physical.list(prefix, after, limit + extra if limit else 0)
+                if deep:
+                    names = await self._walk(prefix)
+                else:
+                    names = await self._physical.list(prefix, after, limit + extra if limit else 0)
                 self._lists.observe(perf_counter() - started)
                 if self.restricts_access(prefix):
                     await self._check_listing(prefix, names)
@@ -256,7 +263,18 @@ class DurableView:
                     txn._depends_on(entry.pending_commit)
             for key, value in txn_writes.items():
                 present[key] = value is not None
+        if deep:
+            changed = {key.removeprefix(prefix): exists for key, exists in present.items()}
+            return sorted([name for name in names if name not in changed] + [*filter(changed.get, changed)])
         return await merge_changes(names, present, prefix, after, limit, partial(self._list, txn=txn))
+
+    async def _walk(self, prefix: str) -> Names:
+        """Return the physical store's keys at any depth under ``prefix``, relative to it."""
+        names: Names = []
+        async for keys in key_batches(self._physical, prefix):
+            names += [key.removeprefix(prefix) for key in keys]
+            await asyncio.sleep(0)  # an embedded store never suspends
+        return names
 
     async def _wait_for_blind_writes(self, prefix: str) -> None:
         """Wait for the commits in flight that write keys under ``prefix`` without having read them.

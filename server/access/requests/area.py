@@ -32,6 +32,10 @@ class Area:
         """Return the area in the transaction of a request, if that has one."""
         return RestrictedView(root_view(req), *self._keys)
 
+    async def list_tree(self, prefix: str) -> list[str]:
+        """List the committed keys at any depth below ``prefix``, which ends in a slash, relative to it."""
+        return await self._store.list_tree(self._view.check(prefix))
+
     def run(self, work: Callable[[View], Awaitable[T]]) -> Awaitable[T]:
         """Run ``work`` on the area in a new transaction, and retry it after a conflict."""
         return self._store.run(lambda txn: work(RestrictedView(txn, *self._keys)))

@@ -91,12 +91,14 @@ class GroupRoutes(RouteGroup):
     @list_("group/id")
     async def list_groups(self, req: CoreRequest, p: NoParams) -> Response:
         """List the IDs of all groups, with their names, aliases and member counts."""
-        groups, mounts = self.identity.groups, AliasFormatter(self.router)
+        identity, mounts = self.identity, AliasFormatter(self.router)
+        groups = {id_: group async for id_, group in identity.groups.items(identity.view(req))}
+        member_counts = await identity.groups.member_counts(identity.area, groups)
         info: dict[str, Any] = {}
-        async for _, group in groups.items(self.identity.view(req)):
+        for group in groups.values():
             info[group.id] = {
                 "name": group.name,
-                "num_member_entities": len(await groups.members(self.identity.view(req), group.id)),
+                "num_member_entities": member_counts[group.id],
                 "num_parent_groups": len(group.parents),
             }
             if group.alias is not None:

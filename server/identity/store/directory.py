@@ -5,7 +5,8 @@ layout.
 from __future__ import annotations
 
 import secrets
-from collections.abc import AsyncIterator, Iterable
+from collections import Counter
+from collections.abc import AsyncIterator, Container, Iterable
 from dataclasses import replace
 from functools import partial
 from typing import TypeVar
@@ -175,6 +176,17 @@ class GroupStore(Directory[Group]):
 
     async def members(self, view: ReadView, group_id: str) -> list[str]:
         return list(await view.list(f"{self._members}{group_id}/"))
+
+    async def member_counts(self, area: Area, group_ids: Container[str]) -> Counter[str]:
+        """Count the member entities of all groups, which have these IDs. Raises StorageDamaged."""
+        counts = Counter[str]()
+        for name in await area.list_tree(self._members):
+            group_id = name.partition("/")[0]
+            if group_id not in group_ids and group_id not in counts:
+                # This may be the marker of another group, with a flipped bit in its key. It then does not decrypt.
+                await area.committed.get(self._members + name)
+            counts[group_id] += 1
+        return counts
 
     async def effective_members(self, view: ReadView, group_id: str) -> set[str]:
         """Return the entities that get a group's policies. This reads the groups of every entity."""

@@ -198,3 +198,22 @@ async def test_failing_writes_are_reported_and_snapshots_still_work(kind, tmp_pa
                 await put(server, "wifi", "1")
             assert (await server.call("read", "sys/health")).data["storage_writes_failing"] is True
             assert "incomplete" not in await metadata(await save(server))
+
+
+@pytest.mark.parametrize("member", [0, 3, 5])
+@pytest.mark.parametrize(("position", "bit"), [(-38, 1), (-73, 0x40), (-75, 2), (-75, 1)])
+async def test_a_member_with_a_damaged_key_is_not_left_out_of_the_list_of_groups(tmp_path, member, position, bit):
+    """The bit flips in the ID of the group, or makes the folder of all members sort earlier or later."""
+    async with on_disk("sqlite", tmp_path) as server:
+        ids = [(await server.call("update", "identity/entity", {"name": name})).data["id"] for name in "abc"]
+        for name in "ab":
+            await server.call("update", "identity/group", {"name": name, "member_entity_ids": ids})
+        key = sorted(await server.keys_stored("namespaces/root/identity/group-member/"))[member].encode()
+    damaged, file = bytearray(key), tmp_path / "caveau.sqlite3"
+    damaged[position] ^= bit
+    await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes().replace(key, damaged)))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys, restarted.root = server.keys, server.root
+        await restarted.unseal()
+        with pytest.raises(StorageDamaged, match="caveau operator"):
+            await restarted.call("list", "identity/group/id")

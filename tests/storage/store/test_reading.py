@@ -10,7 +10,9 @@ import pytest
 from caveau.common.errors import Conflict, StoreError
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
+from caveau.storage.transaction import Transaction
 from caveau.tests.storage.store.held import HeldStore, ReversingCipher, settle, start_task, write
+from caveau.tests.support.waiting import eventually
 
 
 async def test_warm_read_does_not_suspend(store: Store) -> None:
@@ -268,3 +270,19 @@ async def test_a_listing_completes_although_unread_keys_keep_being_deleted(early
     assert names.result() == ["b", "c"]
     await held.complete()
     await asyncio.gather(first, second)
+
+
+async def test_a_listing_of_a_tree_shows_only_durable_keys(held: HeldStore, flying: Store) -> None:
+    await InmemStore.commit(held, {key: key.encode() + b"\0" for key in ("e", "f/a/1", "f/a/2", "f/b", "g")})
+
+    async def replace_key(txn: Transaction) -> None:
+        await txn.get("f/a/1"), await txn.get("f/c/1")
+        txn.delete("f/a/1")
+        txn.put("f/c/1", b"")
+
+    commit = asyncio.create_task(flying.run(replace_key))
+    await eventually(lambda: held.held)
+    assert await flying.list_tree("f/") == ["a/1", "a/2", "b"]
+    await held.complete()
+    await commit
+    assert await flying.list_tree("f/") == ["a/2", "b", "c/1"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from caveau.common.errors import InvalidRequest, NotFound
+from caveau.tests.server.damaging import forget
 
 
 async def test_members_are_added_and_removed(server):
@@ -134,3 +135,23 @@ async def test_repeating_the_members_of_a_group_changes_nothing(server):
     stored = await server.read("group/name/top")
     assert {name: list(stored[name]) for name in members} == members
     assert (await server.read(f"entity/id/{bob}"))["inherited_group_ids"] == [top]
+
+
+async def test_listing_groups_does_not_list_the_members_of_each_group_separately(server):
+    entities = [await server.entity(f"user-{number}") for number in range(3)]
+    counts = {await server.group(f"g{n}", member_entity_ids=entities[: n % 4]): n % 4 for n in range(20)}
+    listings = server.core.metrics.timing("barrier.list")
+    listings.flush()
+    before = listings.count
+    listed = (await server.call("list", "identity/group/id")).data["key_info"]
+    listings.flush()
+    assert {id_: info["num_member_entities"] for id_, info in listed.items()} == counts
+    assert listings.count - before == 2
+
+
+async def test_the_members_of_a_lost_group_do_not_break_the_list(server):
+    ann = await server.entity("ann")
+    kept, lost = [await server.group(name, member_entity_ids=[ann]) for name in ("kept", "lost")]
+    await forget(server, f"identity/group/{lost}")
+    listed = (await server.call("list", "identity/group/id")).data["key_info"]
+    assert {id_: info["num_member_entities"] for id_, info in listed.items()} == {kept: 1}
