@@ -49,8 +49,8 @@ class Transaction:
     """
 
     __slots__ = (
-        "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_windows", "_writes",
-        "is_login", "rank", "replacing",
+        "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_unchecked", "_windows",
+        "_writes", "is_login", "rank", "replacing",
     )  # fmt: skip
 
     def __init__(self, store: TransactionSource, start: int) -> None:
@@ -61,6 +61,7 @@ class Transaction:
         self._listing: ListingWindow | None = None  # the range of a listing in progress
         self.rank = 0  # see ``conflict_queue``
         self._writes: dict[str, bytes | None] = {}
+        self._unchecked: list[str] = []  # the keys that were deleted since the last ``check_deletions``
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
         self._depends: PendingCommit | None = None  # the last batch in progress from which it has read
@@ -136,15 +137,18 @@ class Transaction:
         if not key.isascii():
             validate_key(key)
         self._writes[key] = None
+        self._unchecked.append(key)
 
     async def check_deletions(self) -> None:
         """Raise StorageDamaged if an entry that was deleted without being read is stored under a damaged key.
 
-        The deletion would miss that entry, and a repair would later bring it back.
+        The deletion would miss that entry, and a repair would later bring it back. Each subrequest calls this, so it
+        looks only at the deletions that have not passed yet.
         """
-        unread = (key for key, value in self._writes.items() if value is None and key not in self._reads)
+        unread = (key for key in dict.fromkeys(self._unchecked) if self._writes[key] is None and key not in self._reads)
         for key in [*islice(unread, _MAX_CHECKED_DELETIONS)]:
             await self._store._check_deletion(key)
+        self._unchecked.clear()
 
     def on_commit(self, callback: Callable[[], object]) -> None:
         """Call ``callback`` in the same step of the event loop in which the commit becomes visible, in the order of
@@ -154,6 +158,7 @@ class Transaction:
     def rollback(self) -> None:
         """Discard the writes and callbacks. What was read is kept: see ``Store.commit``."""
         self._writes.clear()
+        self._unchecked.clear()
         self._callbacks.clear()
 
     @property

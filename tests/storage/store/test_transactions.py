@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
 from caveau.common.errors import Conflict, InvalidRequest, ReadOnlyStorage, Sealed
 from caveau.storage.inmem import InmemStore
@@ -148,3 +150,14 @@ async def test_prefix_view(store: Store) -> None:
     assert await store.get("mounts/kv/x/y") == b"1"
     with pytest.raises(ReadOnlyStorage):
         PrefixView(store, "mounts/").put("x", b"")
+
+
+async def test_each_deletion_is_checked_once_however_many_subrequests_follow(store, monkeypatch) -> None:
+    monkeypatch.setattr(store, "_check_deletion", check := AsyncMock())
+    keys, txn = [f"key-{number}" for number in range(40)], store.begin()
+    txn.delete("discarded")
+    txn.rollback()
+    for key in keys:
+        txn.delete(key)
+        await txn.check_deletions()
+    assert [call.args[0] for call in check.await_args_list] == keys
