@@ -6,13 +6,14 @@ stay, and those that restrict the holder at the new path are copied there.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
 from ....framework.toolkit.kv_backend import KvBackend
+from ....storage.listing import prefix_end
 from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, reduces_access
 from ...access.policy.samples import OTHER
 from ...access.requests.request import CoreRequest
@@ -200,11 +201,16 @@ class GrantMove:
 
     async def _level_changes(self, before: MountGrants, after: MountGrants) -> set[tuple[str, str]]:
         """Return the pairs of old and new access level that occur among the moved secrets."""
-        changes = set[tuple[str, str]]()
-        for old, new in self._moved.items():
-            await self._yielder.maybe_yield()
-            changes.add((before.level(old), after.level(new)))
-        return changes
+        await self._yielder.maybe_yield()
+        source, target, names = self._source.path, self._target.path, self._old_names
+        # In the sorted names, a level can only change where the secrets of a grant begin or end. The first name after
+        # each such boundary therefore stands for all names up to the next one.
+        starts = {0}
+        for path in (*before.inside(source), *(source + path[len(target) :] for path in after.inside(target))):
+            end = bisect_left(names, prefix_end(path)) if is_folder(path) else bisect_right(names, path)
+            starts |= {bisect_left(names, path), end}
+        samples = (names[start] for start in starts if start < len(names))
+        return {(before.level(old), after.level(self._moved[old])) for old in samples}
 
     def _describe(self, holders: Sequence[Holder]) -> str:
         """Name the holders whose grants the caller may read, and count the others."""

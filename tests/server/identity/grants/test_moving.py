@@ -5,6 +5,7 @@ import json
 
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
+from caveau.server.access.policy.kv_grants import MountGrants
 from caveau.tests.server.identity.grants.harness import rules
 
 LOSES = "The move reduces or removes the access granted to: {}."
@@ -264,3 +265,37 @@ async def test_a_copy_into_a_shared_folder_names_who_gains_access(server, ann):
     assert await copy("v2/family/wifi", "v2/shared/") == expected  # This would fail if the dry run had written.
     assert await copy("v2/shared/wifi", "v2/shared/again") == []
     assert await copy("v2/shared/wifi", "v2/private/") == []
+
+
+async def test_a_move_does_not_look_up_every_secret_for_every_holder(server, monkeypatch):
+    await server.put(*(f"many/{number}" for number in range(60)))
+    for number in range(10):
+        await server.user(f"user-{number}")
+        await server.grant(f"user-{number}", {f"v1/many/{number}": "reader"})
+    names, level = [], MountGrants.level
+    monkeypatch.setattr(MountGrants, "level", lambda grants, name: names.append(name) or level(grants, name))
+    assert (await server.move("v1/many", "v1/moved")).data == {"secrets": 60, "grants": 10}
+    assert len(names) < 20 * 10
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "warnings"),
+    [
+        ({"": "reader"}, {"a": "reader", "b/": "reader", "b0": "reader", "c/": "reader"}, []),
+        ({"": "reader"}, {"a": "reader", "b/": "reader", "c/": "reader"}, [LOSES]),  # the name after a folder
+        ({"": "reader"}, {"a": "reader", "b/1": "reader", "b0": "reader", "c/": "reader"}, [LOSES]),  # after a secret
+        ({"b/": "reader"}, {"b/": "reader", "c/d/": "reader"}, [GAINS]),
+        ({"b/2": "editor"}, {"b/": "reader"}, [LOSES, GAINS]),
+        ({"a0": "editor"}, {"z/": "reader"}, []),  # they cover no secret
+    ],
+)
+async def test_a_change_of_access_to_any_one_secret_is_reported(server, old, new, warnings):
+    await server.put(*(f"old/{name}" for name in ("a", "b/1", "b/2", "b0", "c/1", "c/d/1")))
+    await server.user("bob")
+    folders = {"old": old, "elsewhere/new": new}
+    await server.grant(
+        "bob", {f"v2/{folder}/{path}": level for folder, levels in folders.items() for path, level in levels.items()}
+    )
+    await server.policy("mover", SECRETS)
+    response = await server.move("v2/old", "v2/elsewhere/new", await server.token(["mover"]))
+    assert list(response.warnings) == [warning.format("1 user or group") for warning in warnings]
