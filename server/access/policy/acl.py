@@ -73,7 +73,7 @@ class ACL:
             is_root = is_root or policy.name == "root"
             for rule in policy.rules:
                 path: str | None = rule.path
-                if not self._track_expiration(rule.expiration, now):
+                if rule.expiration is not None and not self._track_expiration(rule.expiration, now):
                     continue
                 if "{{" in rule.path:
                     rendered = render_rule(rule.path, identity, slashes=policy.template_slashes,

@@ -143,8 +143,10 @@ def intern_merged_rule(path: str, rules: tuple[tuple[str, Rule], ...]) -> Merged
     The ACLs of many entities have most paths in common, so equal instances are interned, keyed by the ``id`` of their
     rules. Each instance references its rules, so that no other object can reuse those IDs.
     """
-    key = (path, *[part for name, rule in rules for part in (name, id(rule))])
-    merged = _shared.get(key)
+    parts: list[object] = [path]
+    for name, rule in rules:
+        parts += name, id(rule)
+    merged = _shared.get(key := tuple(parts))
     if merged is None:
         merged = _shared[key] = MergedRule(path, rules)
     return merged

@@ -9,25 +9,14 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterator, Mapping
-from dataclasses import field
 from itertools import islice
 from types import MappingProxyType
 from typing import Generic, TypeVar
 
-from ....common.records import record_class
-
 T = TypeVar("T")
 _Rank = tuple[int, bool, int, int, bytes]
 _Ranked = tuple[_Rank, T]
-
-
-@record_class(slots=True)
-class _Segment(Generic[T]):
-    """A node in the tree of rules with ``+``, with the possible next segments."""
-
-    children: dict[str, _Segment[T]] = field(default_factory=dict)
-    end: _Ranked[T] | None = None
-    prefixes: list[tuple[str, _Ranked[T]]] = field(default_factory=list)
+_ROOT_NODE = 0
 
 
 class PathRules(Generic[T]):
@@ -42,11 +31,17 @@ class PathRules(Generic[T]):
         self.exact: dict[str, T] = {}
         self.prefixes: dict[str, T] = {}
         self.wild: dict[str, T] = {}
-        self._root: _Segment[T] = _Segment()
+        # The rules with ``+`` form a tree of segments. Its nodes are numbers, because building thousands of objects
+        # would take most of the time that a large policy needs to compile.
+        self._children: dict[tuple[int, str], int] = {}  # by parent and segment
+        self._ends: dict[int, str] = {}  # the rule that ends at a node
+        self._globs: dict[
+            int, list[tuple[str, str]]
+        ] = {}  # the next segment without its ``*``, and the rule
         for path, value in rules.items():
             if has_wild_segment(path):
                 self.wild[path] = value
-                self._insert(path, value)
+                self._insert(path)
             elif path.endswith("*"):
                 self.prefixes[path[:-1]] = value
             else:
@@ -107,17 +102,15 @@ class PathRules(Generic[T]):
             if can_match_prefix(path, prefix):
                 yield value
 
-    def _insert(self, path: str, value: T) -> None:
-        glob = path.endswith("*")
-        *parts, last = path.removesuffix("*").split("/") if glob else path.split("/")
-        node = self._root
-        for part in parts if glob else [*parts, last]:
-            node = node.children.setdefault(part, _Segment())
-        ranked = (_rank(path), value)
-        if glob:
-            node.prefixes.append((last, ranked))
+    def _insert(self, path: str) -> None:
+        parts, children, node = path.split("/"), self._children, _ROOT_NODE
+        glob = parts.pop() if path.endswith("*") else None
+        for part in parts:
+            node = children.setdefault((node, part), len(children) + 1)
+        if glob is None:
+            self._ends[node] = path
         else:
-            node.end = ranked
+            self._globs.setdefault(node, []).append((glob[:-1], path))
 
     def _match(self, *paths: str) -> T | None:
         """Return the value of the most specific pattern that matches any of these paths."""
@@ -137,20 +130,21 @@ class PathRules(Generic[T]):
                 yield (len(text), False, 0, len(text), text), value
                 break
         if self.wild:
-            yield from self._walk(path)
+            for rule in self._walk(path):
+                yield _rank(rule), self.wild[rule]
 
-    def _walk(self, path: str) -> Iterator[_Ranked[T]]:
-        """Yield the rules with ``+`` segments that match ``path``."""
-        nodes = [self._root]
+    def _walk(self, path: str) -> Iterator[str]:
+        """Yield the paths of the rules with ``+`` segments that match ``path``."""
+        nodes, children = [_ROOT_NODE], self._children
         for part in path.split("/"):
             for node in nodes:
-                for text, ranked in node.prefixes:
+                for text, rule in self._globs.get(node, ()):
                     if part.startswith(text):
-                        yield ranked
-            nodes = [node.children[key] for node in nodes for key in {part, "+"} if key in node.children]
+                        yield rule
+            nodes = [children[node, key] for node in nodes for key in {part, "+"} if (node, key) in children]
         for node in nodes:
-            if node.end is not None:
-                yield node.end
+            if node in self._ends:
+                yield self._ends[node]
 
 
 def has_wild_segment(path: str) -> bool:
