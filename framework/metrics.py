@@ -62,7 +62,7 @@ class Summary:
         if len(self.recent) < 2:
             return 0.0
         mean = math.fsum(self.recent) / len(self.recent)
-        return math.sqrt(math.fsum((value - mean) ** 2 for value in self.recent) / (len(self.recent) - 1))
+        return math.dist(self.recent, (mean,) * len(self.recent)) / math.sqrt(len(self.recent) - 1)
 
 
 def quantile(ordered: Sequence[float], share: float) -> float:

@@ -294,9 +294,16 @@ class Mount:
     timings: dict[str, Timing] = field(default_factory=dict)  # duration of its requests, by operation
     # token creation counters, by token type and TTL bucket
     tokens: dict[tuple[str, str], Counter] = field(default_factory=dict)
+    _entry_size: int = field(default=0, init=False, compare=False, repr=False)
 
     def __post_init__(self) -> None:
         self.point = self.entry.point  # type: ignore[misc]
+
+    @property
+    def entry_size(self) -> int:
+        """The size of the stored entry in bytes. It is cached, because each request for metrics needs it."""
+        self._entry_size = self._entry_size or len(self.entry.dump())
+        return self._entry_size
 
     async def call_engine(self, view: View, operation: str, path: str, data: Mapping[str, Any] = NOTHING) -> Response:
         """Send an internal request to the engine, without authentication. ``view`` must cover the whole store."""

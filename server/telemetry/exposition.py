@@ -21,7 +21,10 @@ from . import runtime
 
 _OPEN_METRICS = "application/openmetrics-text"  # requested by Prometheus servers
 QUANTILES = (0.5, 0.9, 0.99)
-_TOTAL = re.compile(rb"^(# (?:HELP|TYPE) \S+)_total ", re.MULTILINE)
+_QUANTILE_LABELS = [(q, {"quantile": f"{q:g}"}) for q in QUANTILES]
+_TOTAL = re.compile(
+    rb"\n# HELP (\S+)_total (.*)\n# TYPE \1_total "
+)  # a literal start is faster to find than ``^``
 _ALWAYS_EXPORTED = frozenset({"core.leadership_lost", "core.leadership_setup_failed", "core.step_down"})
 """Rare events, which are exported even with a count of 0, because Prometheus only detects changes in a count."""
 _TIMING_ALIASES = {"token.create": ("token.create", "token.createAccessor", "token.store")}
@@ -87,8 +90,9 @@ class MetricsSnapshot:
                 family = families[name] = Metric(name, dotted, kind)
             elif family.type != kind:
                 continue  # the names are the same in Prometheus, but the types differ: only the first is exported
+            valid_labels = {prometheus_name(label): text for label, text in labels.items()}
             for suffix, extra, value in samples:
-                family.add_sample(name + suffix, {prometheus_name(k): v for k, v in labels.items()} | extra, value)
+                family.add_sample(name + suffix, valid_labels | extra, value)
         return iter([families[name] for name in sorted(families)])
 
     def _series(self) -> Iterator[tuple[str, str, dict[str, str], list[_Sample]]]:
@@ -99,9 +103,7 @@ class MetricsSnapshot:
             yield "counter", name, labels, [("", {}, total)]
         for timing in self.timings:
             recent = sorted(timing.recent)
-            samples: list[_Sample] = [
-                ("", {"quantile": f"{q:g}"}, quantile(recent, q) * timing.scale) for q in QUANTILES
-            ]
+            samples: list[_Sample] = [("", label, quantile(recent, q) * timing.scale) for q, label in _QUANTILE_LABELS]
             samples += ("_sum", {}, timing.total * timing.scale), ("_count", {}, float(timing.observed))
             yield "summary", timing.name, timing.labels, samples
 
@@ -136,7 +138,7 @@ def collect(metrics: Metrics, naming: Naming, now: float, extra_gauges: Iterable
             for timing in metrics.all_timings()
             if timing.count or timing.key.name in _ALWAYS_EXPORTED
             for name in _TIMING_ALIASES.get(timing.key.name, (timing.key.name,))
-            if (exported := naming.exported_name(timing.key._replace(name=name)))
+            if (exported := naming.exported_name(Key(name, timing.key.labels)))
         ],
     )
 
@@ -198,7 +200,8 @@ def as_prometheus(collected: MetricsSnapshot) -> bytes:
     for collector in (ProcessCollector, PlatformCollector, GCCollector):
         collector(registry=process)
     # Vault's counters do not end in "_total", which the library adds in their descriptions.
-    return generate_latest(process) + _TOTAL.sub(rb"\1 ", generate_latest(collected))
+    text = _TOTAL.sub(rb"\n# HELP \1 \2\n# TYPE \1 ", b"\n" + generate_latest(collected))
+    return generate_latest(process) + text[1:]
 
 
 class Naming:

@@ -75,7 +75,7 @@ def _mount_table_gauges(tenants: Iterable[Tenant], cluster: str) -> Iterator[Val
     for mount in chain.from_iterable(tenant.router for tenant in tenants):
         row = mount.entry.table, mount.entry.local
         entries[row] += 1
-        sizes[row] += len(mount.entry.dump())
+        sizes[row] += mount.entry_size
     for table, type_label in _TABLE_LABELS.items():
         for local in (False, True):
             labels = {"cluster": cluster, "local": str(local).lower(), "type": type_label}
