@@ -15,7 +15,8 @@ from session import Operation, Session, scenario
 def approle(s: Session, size: int) -> Iterator[Operation]:
     s.enable_auth("approle")
     s.each(lambda n: s.put(f"auth/approle/role/r{n}", token_ttl="2h"), range(size))
-    s.each(lambda _: s.put("auth/approle/role/r0/secret-id"), range(size))
+    for _ in range(size):  # OpenBao fails if they are created concurrently.
+        s.put("auth/approle/role/r0/secret-id")
     yield Operation("list the roles", lambda _: s.list("auth/approle/role"))
     yield Operation("list the secret IDs", lambda _: s.list("auth/approle/role/r0/secret-id"))
     for kind in ("service", "batch"):
