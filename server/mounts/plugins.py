@@ -5,14 +5,14 @@ from __future__ import annotations
 from functools import cache, lru_cache
 from importlib import import_module
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, NamedTuple, TypeAlias
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 
 from ... import VAULT_VERSION
 from ...common.errors import InvalidRequest
 from .plugin_index import ENTRY_POINTS
 
 if TYPE_CHECKING:
-    from importlib.metadata import Distribution, EntryPoint, EntryPoints
+    from importlib.metadata import Distribution, EntryPoints
 
 BUILTIN_VERSION = f"v{VAULT_VERSION}+builtin.vault"
 """The version that Vault shows for built-in plugins."""
@@ -33,7 +33,16 @@ class Builtin(NamedTuple):
         return attrgetter(attribute)(import_module(module))
 
 
-Plugin: TypeAlias = "Builtin | EntryPoint"
+class Plugin(Protocol):
+    """A ``Builtin``, or the ``EntryPoint`` of another distribution."""
+
+    @property
+    def value(self) -> str: ...
+
+    @property
+    def dist(self) -> Distribution | None: ...
+
+    def load(self) -> Any: ...
 
 
 @lru_cache(maxsize=len(GROUPS))

@@ -167,7 +167,7 @@ class PluginRoutes(RouteGroup):
                 "command": registration.command,
             }
         else:
-            point: plugins.Plugin = existing((await _python_plugins(kind)).get(p.name))
+            point = existing((await _python_plugins(kind)).get(p.name))
             data = {
                 "args": None,
                 "command": "",
