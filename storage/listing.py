@@ -6,7 +6,11 @@ for a sorted list in memory and a B-tree on disk.
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from itertools import islice
+
+_MAX_INSERTED_KEYS = 64  # with more new keys, sorting all keys is faster than inserting each
 
 
 def key_range(prefix: str, after: str) -> tuple[str, str | None]:
@@ -32,6 +36,24 @@ def child_name(prefix: str, key: str) -> str:
     start = len(prefix)
     slash = key.find("/", start)
     return key[start:] if slash < 0 else key[start : slash + 1]
+
+
+def changes_under(rows: dict[str, bytes | None], keys: list[str], prefix: str, after: str = "") -> dict[str, bool]:
+    """Map the keys of ``rows`` that start with ``prefix`` and sort after ``after`` to whether they exist.
+
+    ``keys`` is a sorted index of ``rows`` that starts empty. New keys are added to it only here, so that writes do not
+    pay for it. Keys must never be removed from ``rows``.
+    """
+    added = list(islice(reversed(rows), len(rows) - len(keys)))
+    if len(added) > _MAX_INSERTED_KEYS:
+        keys += added
+        keys.sort()
+    else:
+        for key in added:
+            insort(keys, key)
+    start = bisect_left(keys, max(prefix, after and after + "\0"))
+    end = bisect_left(keys, prefix_end(prefix), start) if prefix else len(keys)
+    return {key: rows[key] is not None for key in keys[start:end]}
 
 
 async def merge_changes(

@@ -18,7 +18,7 @@ from .cache import MISSING, Cache, Watch
 from .damaged_keys import find_hidden_entry
 from .data_file import HasDataFile
 from .health import health_of
-from .listing import merge_changes, prefix_end
+from .listing import changes_under, merge_changes, prefix_end
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
 from .walk import key_batches, list_keys
@@ -232,7 +232,7 @@ class DurableView:
                 await asyncio.sleep(0)
             pending = {k: e for k, e in self._pending.items() if k.startswith(prefix)}
             scan = PendingListing(prefix, {k: e.old is not None for k, e in pending.items() if e.old is not MISSING})
-            txn_writes = {} if txn is None else {k: v for k, v in txn._writes.items() if k.startswith(prefix)}
+            txn_writes = {} if txn is None else changes_under(txn._writes, txn._sorted_writes, prefix)
             # Each changed key can remove at most one name. With that many extra names, enough remain. The margin grows
             # with each retry, so that a steady stream of commits cannot starve the listing.
             extra = max(len(pending) + len(txn_writes), 2 * extra)
@@ -261,8 +261,7 @@ class DurableView:
                 if key.startswith(prefix):
                     present[key] = entry.new is not None
                     txn._depends_on(entry.pending_commit)
-            for key, value in txn_writes.items():
-                present[key] = value is not None
+            present.update(txn_writes)
         if deep:
             changed = {key.removeprefix(prefix): exists for key, exists in present.items()}
             return sorted([name for name in names if name not in changed] + [*filter(changed.get, changed)])

@@ -49,8 +49,8 @@ class Transaction:
     """
 
     __slots__ = (
-        "_callbacks", "_depends", "_large", "_listing", "_reads", "_start", "_store", "_unchecked", "_windows",
-        "_writes", "is_login", "rank", "replacing",
+        "_callbacks", "_depends", "_large", "_listing", "_reads", "_sorted_writes", "_start", "_store", "_unchecked",
+        "_windows", "_writes", "is_login", "rank", "replacing",
     )  # fmt: skip
 
     def __init__(self, store: TransactionSource, start: int) -> None:
@@ -61,6 +61,7 @@ class Transaction:
         self._listing: ListingWindow | None = None  # the range of a listing in progress
         self.rank = 0  # see ``conflict_queue``
         self._writes: dict[str, bytes | None] = {}
+        self._sorted_writes: list[str] = []  # see ``changes_under``
         self._unchecked: list[str] = []  # the keys that were deleted since the last ``check_deletions``
         self._callbacks: list[Callable[[], object]] = []
         self._large = False  # whether it has written a large value
@@ -158,6 +159,7 @@ class Transaction:
     def rollback(self) -> None:
         """Discard the writes and callbacks. What was read is kept: see ``Store.commit``."""
         self._writes.clear()
+        self._sorted_writes.clear()
         self._unchecked.clear()
         self._callbacks.clear()
 

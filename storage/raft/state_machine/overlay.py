@@ -6,20 +6,17 @@ written to the file later, in one transaction.
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from itertools import islice
 from pathlib import Path
 from threading import Lock
 
 from ...data_file import check_structure
-from ...listing import merge_changes, prefix_end
+from ...listing import changes_under, merge_changes
 from ...table import Table
 from .base import Update
 from .writer import Position, Rows
 
-_MAX_INSERTED_KEYS = 64  # with more new keys, sorting all keys is faster than inserting each
 _FLUSH_THRESHOLD_ROWS = 500
 _FLUSH_THRESHOLD_BYTES = 256 << 10
 
@@ -35,22 +32,7 @@ class ChangedRows(dict[str, bytes | None]):
 
     def under(self, prefix: str, after: str = "") -> dict[str, bool]:
         """Map the keys that start with ``prefix`` and sort after ``after`` to whether they exist."""
-        keys = self._sorted_keys()
-        start = bisect_left(keys, max(prefix, after and after + "\0"))
-        end = bisect_left(keys, prefix_end(prefix), start) if prefix else len(keys)
-        return {key: self[key] is not None for key in keys[start:end]}
-
-    def _sorted_keys(self) -> list[str]:
-        """Return all keys in order. New keys are sorted in only now, so that commits do not pay for it."""
-        keys = self._sorted
-        added = list(islice(reversed(self), len(self) - len(keys)))
-        if len(added) > _MAX_INSERTED_KEYS:
-            keys += added
-            keys.sort()
-        else:
-            for key in added:
-                insort(keys, key)
-        return keys
+        return changes_under(self, self._sorted, prefix, after)
 
 
 class Overlay:

@@ -161,3 +161,28 @@ async def test_each_deletion_is_checked_once_however_many_subrequests_follow(sto
         txn.delete(key)
         await txn.check_deletions()
     assert [call.args[0] for call in check.await_args_list] == keys
+
+
+async def test_a_listing_does_not_examine_every_write_of_its_transaction(store) -> None:
+    examined: list[str] = []
+
+    class Key(str):
+        def startswith(self, *args):
+            examined.append(self)
+            return super().startswith(*args)
+
+        def __lt__(self, other):
+            examined.append(self)
+            return super().__lt__(other)
+
+    txn = store.begin()
+    txn.put("folder-0/discarded", b"")
+    assert await txn.list("folder-0/") == ["discarded"]
+    txn.rollback()
+    for number in range(500):
+        txn.put(Key(f"folder-{number}/a"), b"")
+    assert await txn.list("folder-0/") == ["a"]
+    examined.clear()
+    txn.put("folder-7/b", b"")
+    assert await txn.list("folder-7/") == ["a", "b"]
+    assert len(examined) < 50
