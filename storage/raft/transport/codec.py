@@ -6,6 +6,7 @@ version may add fields and message types. Older nodes ignore them, so the cluste
 
 from __future__ import annotations
 
+from math import inf
 from types import UnionType
 from typing import Any, get_args, get_origin, get_type_hints
 
@@ -36,7 +37,8 @@ class _WireFormat:
         self.wire_type = wire_type
         self._wire_names = tuple(wire_names.items())
         self._fields = [
-            (wire_names[attribute], _accepted_types(annotation))
+            # Only ``sent_at`` has a sign, which marks the stream. All other numbers are counts or durations.
+            (wire_names[attribute], _accepted_types(annotation), -inf if attribute == "sent_at" else 0)
             for attribute, annotation in get_type_hints(message_class).items()
         ]
 
@@ -49,11 +51,13 @@ class _WireFormat:
 
     def from_map(self, wire_map: dict[str, Any]) -> Frame:
         """Build the message, ignoring unknown keys. Raises MalformedMessage if a required field is missing, or a field
-        has another type or is a negative integer."""
+        has another type or a number that is out of range."""
         values: list[Any] = []
-        for wire_name, accepted_types in self._fields:
+        for wire_name, accepted_types, minimum in self._fields:
             value: Any = wire_map.get(wire_name)
-            if (field_type := type(value)) not in accepted_types or (field_type is int and value < 0):
+            field_type = type(value)
+            is_out_of_range = (field_type is int or field_type is float) and not (value >= minimum and abs(value) < inf)
+            if field_type not in accepted_types or is_out_of_range:
                 raise MalformedMessage(f"invalid field {wire_name} in {self.wire_type}")
             values.append(_decode_entries(value) if field_type is list else value)
         return self.message_class(*values)

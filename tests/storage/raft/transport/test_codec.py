@@ -127,6 +127,18 @@ def test_an_invalid_append_entries_is_rejected(change, reason):
         decode(msgpack.packb(APPEND_ON_WIRE | change))
 
 
+@EVERY_MESSAGE
+def test_a_time_must_be_finite_and_only_the_time_of_sending_may_be_negative(message, on_wire):
+    for field in (field for field, value in on_wire.items() if isinstance(value, float)):
+        for value in (float("nan"), float("inf"), float("-inf"), -0.5, 0.0):
+            data = msgpack.packb(on_wire | {field: value})
+            if value == 0 or (field, value) == ("sent", -0.5):
+                assert encode(decode(data)) == data
+            else:
+                with pytest.raises(MalformedMessage, match=field):
+                    decode(data)
+
+
 def test_the_response_of_a_follower_of_the_previous_release_is_accepted():
     message, on_wire = WIRE_FORMATS[1]
     old = {field: value for field, value in on_wire.items() if field not in ADDED_FIELDS}
