@@ -15,6 +15,7 @@ from .scope import Scope, Services
 if TYPE_CHECKING:
     from ..access.requests.request import CoreRequest
     from ..identity.grants.holders import Holders
+    from ..identity.machines.certificate_names import ServerNames
     from ..identity.machines.join_codes import ServerCa
     from ..identity.mfa.proof import Proofs
     from ..identity.mfa.requirements import Requirements
@@ -135,7 +136,7 @@ async def _server_ca(s: Scope) -> ServerCa:
     return ServerCa()
 
 
-async def _server_names(s: Scope) -> list[str]:
+async def _server_names(s: Scope) -> ServerNames:
     from .server_names import server_names  # loaded on first use
 
     return await server_names(s)

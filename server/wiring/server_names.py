@@ -11,21 +11,18 @@ from urllib.parse import urlsplit
 from cryptography import x509
 
 from ...framework.toolkit.intact_reads import get_intact
+from ..identity.machines.certificate_names import ServerNames
 from ..mounts.layout import LISTENER_CERTIFICATES
 from .scope import Scope
 
 _EXTENSION_ERRORS = ValueError, x509.ExtensionNotFound, x509.DuplicateExtension, x509.UnsupportedGeneralNameType
 
 
-async def server_names(s: Scope) -> list[str]:
+async def server_names(s: Scope) -> ServerNames:
     """Return the names of all nodes. Of one that is down, only the address and a self-issued certificate are known."""
     config, ha = s.core.config, s.core.ha
     names = [socket.gethostname(), *s.core.public_address.value.names]
     names += [name for listener in config.listeners for name in listener.tls_acme_domains]
-    for certificate in await _listener_certificates(s):
-        with suppress(*_EXTENSION_ERRORS):
-            extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
-            names += extension.value.get_values_for_type(x509.DNSName)
     addresses = [config.api_addr, config.cluster_addr]
     if ha is not None:
         members = await ha.members()
@@ -34,7 +31,18 @@ async def server_names(s: Scope) -> list[str]:
         ]
         names += [node.hostname for node in nodes]
         addresses += [*(member.address for member in members), *(node.api_addr for node in nodes)]
-    return names + [urlsplit(f"//{address.rpartition('//')[2]}").hostname or "" for address in addresses]
+    names += [urlsplit(f"//{address.rpartition('//')[2]}").hostname or "" for address in addresses]
+    return ServerNames(names, [name for each in await _listener_certificates(s) for name in _certified_names(each)])
+
+
+def _certified_names(certificate: x509.Certificate) -> list[str]:
+    """The common name counts too, because curl and Python accept it in a certificate without DNS names."""
+    names: list[str] = []
+    with suppress(*_EXTENSION_ERRORS):
+        names += [str(each.value) for each in certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]
+        extension = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName)
+        names += extension.value.get_values_for_type(x509.DNSName)
+    return names
 
 
 async def _listener_certificates(s: Scope) -> list[x509.Certificate]:

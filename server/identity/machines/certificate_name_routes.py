@@ -23,7 +23,7 @@ from ..credentials.machine_certificates import (
     is_pki,
     issuance_of,
 )
-from .certificate_names import MAX_NAMES, forbid_server_names, parse_name
+from .certificate_names import MAX_NAMES, ServerNames, forbid_server_names, parse_name
 from .lookup import MachineGroup
 from .reports import MachineReports
 
@@ -46,7 +46,7 @@ class AssignmentParams(NameParams):
 class CertificateNameRoutes(MachineGroup):
     machine_certificates: MachineCertificates
     machine_reports: MachineReports
-    server_names: Callable[[], Awaitable[list[str]]]
+    server_names: Callable[[], Awaitable[ServerNames]]
 
     @list_("certificate-name", not_in_vault=True)
     async def list_certificate_names(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:

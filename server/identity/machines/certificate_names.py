@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from typing import Final
+from typing import Final, NamedTuple
 
 from ....common.errors import InvalidRequest
 
@@ -12,6 +12,13 @@ MAX_NAMES: Final = 100  # of one machine
 _LABEL: Final = r"(?!-)[a-z0-9-]{1,63}(?<!-)"
 # Clients take a name whose last label begins with a digit, such as 127.1 or 0x7f000001, for an IP address.
 _HOST_NAME: Final = re.compile(rf"(?=.{{1,253}}$)({_LABEL}\.)*(?=[a-z]){_LABEL}", re.ASCII | re.IGNORECASE)
+
+
+class ServerNames(NamedTuple):
+    """``hosts`` are the nodes' host names and addresses, and ``certified`` the names in the listeners' certificates."""
+
+    hosts: list[str]
+    certified: list[str]
 
 
 def parse_name(text: str) -> str:
@@ -32,15 +39,17 @@ def parse_names(texts: Iterable[str]) -> tuple[str, ...]:
     return names
 
 
-def forbid_server_names(names: Iterable[str], server_names: Iterable[str]) -> None:
+def forbid_server_names(names: Iterable[str], server_names: ServerNames) -> None:
     """Raise InvalidRequest if a certificate for one of ``names`` could impersonate the server.
 
-    Only the first labels are compared, because mDNS, search domains and routers give a host the same label in many
-    domains, which the server cannot list.
+    Of a host, only the first label is compared, because mDNS, search domains and routers give it the same label in many
+    domains, which the server cannot list. A certified name counts only as it is: clients accept no variant of it, and
+    the certificate may also be for other services, or for the bare domain next to a wildcard.
     """
-    labels = {name.lower().partition(".")[0] for name in ("localhost", *server_names)}
+    labels = {name.lower().partition(".")[0] for name in ("localhost", *server_names.hosts)}
+    certified = {name.lower().removesuffix(".") for name in server_names.certified}
     for name in names:
-        if name.partition(".")[0] in labels or name.endswith(".localhost"):
+        if name.partition(".")[0] in labels or name in certified or name.endswith(".localhost"):
             raise InvalidRequest(
                 f"{name} could be a name of this server, so no machine can have it. For a service on the server's "
                 "host, add another name to your DNS, and use that"

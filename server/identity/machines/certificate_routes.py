@@ -14,7 +14,7 @@ from ...mounts.mounts import Mount, Router
 from ...mounts.route_groups import RouteGroup
 from ..credentials.machine_certificates import CertificateHolder, MachineCertificates, holder_key
 from ..store.store import IdentityStore
-from .certificate_names import forbid_server_names, parse_names
+from .certificate_names import ServerNames, forbid_server_names, parse_names
 from .lookup import machine_login
 
 _MAX_CLOCK_DIFFERENCE_SECONDS: Final = 300  # less than the time by which a certificate is backdated
@@ -39,7 +39,7 @@ class MachineCertificateRoutes(RouteGroup):
     router: Router
     identity: IdentityStore
     machine_certificates: MachineCertificates
-    server_names: Callable[[], Awaitable[list[str]]]
+    server_names: Callable[[], Awaitable[ServerNames]]
 
     @update("machine-certificate/check", any_token=True, own_account=True, not_in_vault=True)
     async def check_machine_certificate(self, req: CoreRequest, p: CheckParams) -> dict[str, Any]:

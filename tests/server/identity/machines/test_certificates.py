@@ -158,14 +158,16 @@ async def test_a_name_that_the_server_takes_later_is_no_longer_issued(server, ho
 
 async def test_the_names_in_a_listeners_certificate_file_are_the_servers(server, tmp_path):
     await server.call("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
-    body = {"common_name": "secrets.lan", "alt_names": "safe.lan,*.home.arpa"}
+    body = {"common_name": "secrets.lan", "alt_names": "safe.lan,*.home.arpa,wiki.example"}
+    body["exclude_cn_from_sans"] = True
     issued = await server.call("update", "pki/issue/any", body)
     await asyncio.to_thread((tmp_path / "tls.crt").write_text, issued.data["certificate"])
     listeners = tuple(ListenerConfig(tls_cert_file=str(tmp_path / name)) for name in ("missing.crt", "tls.crt"))
     server.core.config = replace(server.core.config, listeners=listeners)
-    with pytest.raises(InvalidRequest, match="name of this server"):
-        await Host(server).join(names=["safe.lan"])
-    assert await (await Host(server).join()).issue()
+    for name in ("safe.lan", "secrets.lan"):
+        with pytest.raises(InvalidRequest, match="name of this server"):
+            await Host(server).join(names=[name])
+    assert await (await Host(server).join(names=[WIKI])).issue()  # although it begins like wiki.example
 
 
 async def test_the_names_of_another_nodes_listener_are_the_servers_while_it_is_down(server):
