@@ -143,7 +143,7 @@ def tune(run: Invocation) -> int:
         raise CommandError("Specify -certificates, -pki-mount, -notify=true, -notify=false or -clear-reports.", 1)
     with run.on_error(f"Error tuning {run.args[0]}"):
         run.print_warnings(_with_mount(run, lambda mount: run.client.write(f"{_machine_path(run)}/tune", mount | body)))
-    advice = [_certificate_advice(name) for name in body.get("certificates", [])[-1:]]
+    advice = [_certificate_advice(body["certificates"])] if body.get("certificates") else []
     return run.echo(" ".join([f"Success! Tuned the machine {run.args[0]}.", *advice]))
 
 
@@ -209,7 +209,7 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
     elif is_unprotected(transport.parse_address(code["address"])):
         terminal.warn(f"{code['address']} does not use TLS, so the host must join with -allow-http.")
     advice = [sync_advice(*secrets[:1])] if secrets or not names else []
-    advice += [_certificate_advice(names[0])] if names else []
+    advice += [_certificate_advice(names)] if names else []
     return run.print_success(
         f'{message} If the host has no client yet, copy the file from "caveau write-client FILE" there.\n'
         f"On the host, run:\n\n    caveau machine join\n\n"
@@ -218,10 +218,10 @@ def _print_code(run: Invocation, code: dict[str, Any], message: str, secrets: li
     )
 
 
-def _certificate_advice(name: str) -> str:
+def _certificate_advice(names: list[str]) -> str:
     return (
         "To get a certificate, run this on the host, in the directory for tls.crt and tls.key:\n\n"
-        f"    caveau sync add -certificate={name} -command='systemctl reload-or-restart SERVICE'\n\n"
+        f"    caveau sync add -certificate={','.join(names)} -command='systemctl reload-or-restart SERVICE'\n\n"
         'It is renewed by the service that "caveau sync install" installs.'
     )
 

@@ -39,7 +39,7 @@ from .target import Target
 _SECRET_FLAGS = ("field", "template", "delimiters", "raw", "allow")
 _FILE_FLAGS = ("file", "mode", "owner", *_SECRET_FLAGS)
 _QUOTED = re.compile(r"""\\.|'[^']*'|"(?:\\.|[^"\\])*\"""", re.DOTALL)
-_SHELL_SYNTAX = frozenset("&|;<>$`")
+_SHELL_SYNTAX = frozenset("&|;<>$`\n")
 _COMMAND_HINT = '# After a change, caveau sync can run a command:\n# command = ["systemctl", "try-restart", "NAME"]\n'
 _SERVICE_VARIABLES = re.compile(r"PATH|HOME|USER|LOGNAME|SHELL|LANG|XDG_RUNTIME_DIR|DOCKER_(HOST|CONTEXT|CONFIG)")
 _PROBE_TIMEOUT_SECONDS = 30
@@ -190,7 +190,7 @@ def _parse_command(flags: Flags) -> list[str] | None:
         raise CommandError("-command has an unclosed quote or a final backslash.", 1) from None
     if not words or flags.get_bool("no-command"):
         raise CommandError("Specify either a command with -command, or -no-command.", 1)
-    if not _SHELL_SYNTAX.isdisjoint(_QUOTED.sub("", flags.get_string("command"))):
+    if not _SHELL_SYNTAX.isdisjoint(_QUOTED.sub("", flags.get_string("command").strip())):
         raise CommandError("-command runs without a shell. To use one, write: -command=\"sh -c 'FIRST && SECOND'\"", 1)
     return words
 
@@ -300,5 +300,5 @@ def _describe_updates(project: Project, state: State) -> None:
         else:
             services = ", ".join(services_of(result.wanted)) or "none"
             print(f'A change runs "{shlex.join(project.compose)} up -d" for the running services, now: {services}.')
-    elif not project.command:
+    elif not (project.command or project.reloads_automatically):
         print(f"To restart a service after a change, set command in {FILE_NAME}.")

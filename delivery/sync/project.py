@@ -66,6 +66,7 @@ class Project(NamedTuple):
     command: tuple[str, ...]
     timeout_seconds: float
     apply_edits: bool
+    reloads_automatically: bool  # it has `command = []`
 
     @property
     def secrets(self) -> list[str]:
@@ -110,7 +111,8 @@ def load_project(directory: Path, text: str | None = None) -> Project:
     except ValueError as error:
         raise ProjectError("config", f"{FILE_NAME}: {error}") from None
     compose, command = (tuple(table.get(key, ())) for key in ("compose", "command"))
-    return Project(directory, files, compose, command, timeout / durations.SECOND, table.get("apply_edits", False))
+    apply_edits, reloads_automatically = table.get("apply_edits", False), table.get("command") == []
+    return Project(directory, files, compose, command, timeout / durations.SECOND, apply_edits, reloads_automatically)
 
 
 def read_project_text(directory: Path) -> str:

@@ -211,7 +211,7 @@ class Visitor:
         if project.command and self._state.is_command_due:
             self._processes.run(project, project.command, environment_without(self._state.names))
             announce(project.directory, "The command has succeeded.")
-        elif not compose:
+        elif not (compose or project.reloads_automatically):
             announce(project.directory, f"{FILE_NAME} has no command, so restart the service yourself.")
 
     @contextmanager

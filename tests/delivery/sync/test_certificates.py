@@ -33,7 +33,7 @@ def give_names(host):
 
 @pytest.fixture
 def host(host):
-    assert "caveau sync add -certificate=" in give_names(host)
+    assert f"caveau sync add -certificate={WIKI},ldap.home.arpa " in give_names(host)
     return host
 
 
@@ -140,6 +140,7 @@ def test_a_mistake_in_the_command_line_changes_nothing(host):
         (f"-certificate={WIKI}", "-command=", "either"),
         (f"-certificate={WIKI}", "-command=a && b", "without a shell"),
         (f"-certificate={WIKI}", "-command=a 'b'; c", "without a shell"),
+        (f"-certificate={WIKI}", "-command=a\nb", "without a shell"),
         (f"-certificate={WIKI}", "-command=a >/dev/null", "without a shell"),
         (f"-certificate={WIKI}", "-command=kill -HUP $(cat pid)", "without a shell"),
         (f"-certificate={WIKI}", "-command=a 'b", "unclosed"),
@@ -159,6 +160,16 @@ def test_a_mistake_in_the_command_line_changes_nothing(host):
 def test_a_command_can_have_quoted_shell_characters(host):
     host.sync("add", f"-certificate={WIKI}", r"""-command=touch ';' "a\"|b" c\&""")
     assert {";", 'a"|b', "c&"} <= {path.name for path in Path().iterdir()}
+
+
+def test_a_service_that_reloads_automatically_needs_no_restart(host):
+    output = host.sync(*ADD[:2], "-no-command")
+    first = serial()
+    revoke(host)
+    output += host.sync()
+    assert serial() != first
+    assert "restart the service" not in output
+    assert "set command" not in output
 
 
 def test_other_users_cannot_read_a_key_that_replaces_a_readable_file(host):
