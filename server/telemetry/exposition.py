@@ -22,9 +22,7 @@ from . import runtime
 _OPEN_METRICS = "application/openmetrics-text"  # requested by Prometheus servers
 QUANTILES = (0.5, 0.9, 0.99)
 _QUANTILE_LABELS = [(q, {"quantile": f"{q:g}"}) for q in QUANTILES]
-_TOTAL = re.compile(
-    rb"\n# HELP (\S+)_total (.*)\n# TYPE \1_total "
-)  # a literal start is faster to find than ``^``
+_TOTAL = re.compile(rb"\n# HELP (\S+)_total (.*)\n# TYPE \1_total ")  # a literal start is faster to find than ``^``
 _ALWAYS_EXPORTED = frozenset({"core.leadership_lost", "core.leadership_setup_failed", "core.step_down"})
 """Rare events, which are exported even with a count of 0, because Prometheus only detects changes in a count."""
 _TIMING_ALIASES = {"token.create": ("token.create", "token.createAccessor", "token.store")}

@@ -35,9 +35,7 @@ class PathRules(Generic[T]):
         # would take most of the time that a large policy needs to compile.
         self._children: dict[tuple[int, str], int] = {}  # by parent and segment
         self._ends: dict[int, str] = {}  # the rule that ends at a node
-        self._globs: dict[
-            int, list[tuple[str, str]]
-        ] = {}  # the next segment without its ``*``, and the rule
+        self._globs: dict[int, list[tuple[str, str]]] = {}  # the next segment without its ``*``, and the rule
         for path, value in rules.items():
             if has_wild_segment(path):
                 self.wild[path] = value
