@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 
 from ..common.formats.varint import decode_varint, encode_varint
 from ..framework.batches import BATCH_BYTES, in_batches, row_size
@@ -10,6 +11,7 @@ from ..framework.formats.protobuf import Message, field
 
 _MAX_ENTRY_BYTES = 1 << 30
 _KEY_TAG, _VALUE_TAG = b"\x0a", b"\x12"  # fields 1 and 2, each with a length
+_encode_length = lru_cache(maxsize=512)(encode_varint)  # most entries have one of a few hundred lengths
 
 
 class StorageEntry(Message):
@@ -19,22 +21,16 @@ class StorageEntry(Message):
 
 def entry_size(key: bytes, value: bytes) -> int:
     """Return the number of bytes that ``encode_entries`` produces for one entry."""
-    size = _field_size(len(key)) + _field_size(len(value))
-    return _varint_size(size) + size
-
-
-def _field_size(length: int) -> int:
-    return length and 1 + _varint_size(length) + length  # an empty field is omitted
-
-
-def _varint_size(number: int) -> int:
-    return (number.bit_length() + 6) // 7 or 1
+    return len(_encode_head(key, len(value))) + len(value)
 
 
 def encode_entries(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
     """Yield keys and values as a stream, in chunks of about a batch."""
     for batch in in_batches(entries, row_size):
-        *parts, last_value = (part for key, value in batch for part in (_encode_head(key, len(value)), value))
+        parts: list[bytes] = []
+        for key, value in batch:
+            parts += _encode_head(key, len(value)), value
+        last_value = parts.pop()
         yield b"".join(parts)
         for start in range(0, len(last_value), BATCH_BYTES):  # only this value can be large, so it is not copied whole
             yield last_value[start : start + BATCH_BYTES]
@@ -42,10 +38,10 @@ def encode_entries(entries: Iterable[tuple[bytes, bytes]]) -> Iterator[bytes]:
 
 def _encode_head(key: bytes, value_size: int) -> bytes:
     """Encode an entry up to its value. ``StorageEntry`` would copy the value, and is several times slower."""
-    head = _KEY_TAG + encode_varint(len(key)) + key if key else b""
+    head = _KEY_TAG + _encode_length(len(key)) + key if key else b""  # an empty field is omitted
     if value_size:
-        head += _VALUE_TAG + encode_varint(value_size)
-    return encode_varint(len(head) + value_size) + head
+        head += _VALUE_TAG + _encode_length(value_size)
+    return _encode_length(len(head) + value_size) + head
 
 
 def decode_entries(blocks: Iterable[bytes]) -> Iterator[tuple[bytes, bytes]]:

@@ -13,9 +13,9 @@ from urllib.parse import quote
 from ...common.errors import InvalidRequest, StoreError
 from ...framework.batches import in_batches, row_size
 from ...framework.storage import Batch
-from ..barrier import KEYRING
 from ..large_files import IncrementalSyncFile
 from ..schema import CREATE, ENTRIES, KV, LARGE, run_in_transaction, version
+from ..seal_keys import KEYRING
 from ..table import VALUE_SIZE, Table, sqlite_store_error
 
 _BATCH_BYTES = 1 << 18  # per transaction
