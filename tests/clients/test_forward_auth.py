@@ -42,8 +42,12 @@ class Echo(BaseHTTPRequestHandler):
 
     def do_GET(self):
         self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        is_upgrade = "Upgrade" in self.headers and self.headers.get("Connection", "").lower() == "upgrade"
+        for name in self.headers.get("Connection", "").split(","):  # as a further proxy would
+            del self.headers[name.strip()]
         identity = sorted([name.lower(), value] for name, value in self.headers.items() if name.lower()[:6] == "remote")
-        body = json.dumps({"echo": self.path, "identity": [pair for pair in identity if pair[1]]}).encode()
+        received = {"echo": self.path, "identity": [pair for pair in identity if pair[1]]}
+        body = json.dumps(received | ({"upgrade": True} if is_upgrade else {})).encode()
         self.send_response(200)
         self.send_header("Content-Type", "text/plain")
         self.send_header("Content-Length", str(len(body)))
@@ -205,6 +209,7 @@ def test_a_user_logs_in_and_the_application_sees_only_their_identity(page, home,
         assert site.request("/a", cookies | FORGED, method, body) == (200, {"echo": "/a", "identity": identity})
     hop_by_hop = {"Connection": "Remote-User, keep-alive, remote-groups"}
     assert site.request("/a", cookies | hop_by_hop) == (200, {"echo": "/a", "identity": identity})
+    assert site.request("/a", cookies | {"Connection": "Upgrade", "Upgrade": "websocket"})[1]["upgrade"]
     for public in ("/public", "/feed.xml?a=1"):
         assert site.request(public, FORGED) == (200, {"echo": public, "identity": []})
     assert site.request("/.caveau/callback?code=x", cookies | PAGE) == (302, None)

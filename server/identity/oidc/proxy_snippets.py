@@ -159,7 +159,7 @@ def _nginx(site: _Site) -> str:
     proxy_http_version 1.1;
     proxy_set_header Host $http_host;
     proxy_set_header Upgrade $http_upgrade;
-    proxy_set_header Connection $http_connection;
+    proxy_set_header Connection $caveau_connection;
     proxy_set_header X-Forwarded-For $remote_addr;
     proxy_set_header X-Forwarded-Proto $scheme;
 """
@@ -182,12 +182,17 @@ def _nginx(site: _Site) -> str:
     proxy_ssl_verify_depth 3;
     proxy_ssl_trusted_certificate {site.ca_file or _SYSTEM_CA_FILE};
 """
+    # The visitor's Connection header could name the identity headers, which a further proxy would then remove.
     # The check and the headers are outside the locations, so that they also apply to any that the owner adds.
     return f"""\
 auth_request /.caveau/check;
 auth_request_set $caveau_location $upstream_http_location;
 auth_request_set $caveau_cookie $upstream_http_set_cookie;
 error_page 401 = @caveau_login;
+set $caveau_connection close;
+if ($http_upgrade) {{
+    set $caveau_connection upgrade;
+}}
 {identity}{dedent(forwarding)}location / {{
     proxy_pass {site.upstream};
 }}
