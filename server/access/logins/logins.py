@@ -99,6 +99,11 @@ class Logins:
         )
         entry, text = await self._tokens.create(root_view(req), entry)
         await self._on_login(req, entry.entity_id)
+        # The address is remembered only now. A password without the second factor must neither exempt an address from
+        # the account's limit, nor displace the addresses of its user.
+        if name := req.logical_request.outcome.login_name:
+            remember = self._lockout().remember_address
+            req.after_commit.append(partial(remember, self._site, mount, name, req.remote_address))
         mark_as_login(root_view(req))
         self.count_token_creation(req, entry)
         response.auth = build_auth_response(req, entry, text, () if profile is None else profile.policies)
@@ -135,7 +140,7 @@ class Logins:
             result = await log_in()
         else:
             result = await lockout.attempt_at_login_listener(self._site, req.mount, name, req.remote_address, log_in)
-        await lockout.remember_address(self._site, req.mount, name, req.remote_address)
+        req.logical_request.outcome.login_name = name
         return result
 
     async def renew_with_auth_method(

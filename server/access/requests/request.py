@@ -86,6 +86,7 @@ class Outcome:
     span: RequestSpan | None = None  # if tracing is enabled
     response_headers: Mapping[str, str] | None = None  # for the response or error
     timed_as_login: bool = False  # selects the metric for its duration
+    login_name: str = ""  # the name whose first factor a login listener has accepted, see ``login_networks.py``
     invalid_token: bool = False  # whether its token does not exist or is no longer valid
     authorized: bool = False  # whether its token's policies have allowed it, here or on the active node
     exempts_subrequests: bool = False  # whether rate limit quotas ignore its subrequests

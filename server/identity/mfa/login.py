@@ -69,6 +69,7 @@ class PendingLogin:
     warnings: Sequence[str]
     passkey_verified: bool
     generation: str
+    login_name: str  # as in ``Outcome``
     enrolling: dict[str, Secret] = field(default_factory=dict, repr=False)
 
     @property
@@ -136,6 +137,7 @@ class LoginMfa:
             response.warnings,
             passkey_verified,
             "" if profile is None else await self._identity.login_generations.current(root_view(req), profile.id),
+            req.logical_request.outcome.login_name,
         )
         if credentials := _parse_mfa_headers(req.logical_request.headers):
             response.auth, response.bare = None, True  # there is nothing to wrap until there is a token
@@ -268,6 +270,7 @@ class LoginMfa:
         Raises MfaFailed if verification fails, and PermissionDenied if the mount, entity or login is no longer valid.
         """
         request = req.logical_request
+        request.outcome.login_name = pending.login_name
         mount = self._router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied

@@ -428,3 +428,20 @@ async def test_a_lease_count_quota_is_enforced_when_the_token_is_created(server)
     await server.log_in(f"phone:{server.code(app)}")
     with pytest.raises(RateLimited, match="lease count quota exceeded"):
         await server.validate(request, server.code(app, 1))
+
+
+async def test_a_login_listener_remembers_an_address_only_after_the_second_factor(server):
+    app = await server.app()
+    await server.enforce()
+    phone, laptop, thief, *strangers = (
+        {"remote_address": f"203.0.113.{host}", "login_listener": True} for host in range(13)
+    )
+    await server.validate(await server.begin(**phone), server.code(app), **phone)
+    await server.log_in(f"phone:{server.code(app, 1)}", **laptop)
+    await server.begin(**thief)
+    for stranger in strangers * 5:  # This reaches the limit for the whole account.
+        with pytest.raises(InvalidRequest):
+            await server.call("update", "auth/userpass/login/ann", {"password": "wrong"}, "", **stranger)
+    assert await server.begin(**phone) != await server.begin(**laptop)
+    with pytest.raises(PermissionDenied):
+        await server.begin(**thief)
