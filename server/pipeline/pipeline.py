@@ -171,7 +171,7 @@ class Pipeline:
         """Look up the request's namespace by header and path, and route the request there."""
         namespaces = self._namespaces
         namespace_ignored = bool(request.namespace) and namespaces.tree.unused
-        tenant, request = await namespaces.select(request)
+        tenant, request = await self._select_or_count(request)
         namespaces.in_progress.begin(tenant.namespace.id)
         try:
             response = await self._route(tenant, request)
@@ -181,6 +181,17 @@ class Pipeline:
             return response
         finally:
             namespaces.in_progress.end(tenant.namespace.id)
+
+    async def _select_or_count(self, request: LogicalRequest) -> tuple[Tenant, LogicalRequest]:
+        """Like ``Namespaces.select``. A request for a missing or locked namespace is audited too, so it counts against
+        the rate limits of the root namespace."""
+        try:
+            return await self._namespaces.select(request)
+        except (NotFound, Unavailable):
+            if self._current.quotas.limits_rates and _is_rate_limited(request):
+                root = self._namespaces.root
+                await self._enforce_rate_limit(root, *await resolve_request(root, request))
+            raise
 
     # Step 3: route, canonical path and rate limits
 
@@ -429,7 +440,7 @@ class Pipeline:
         """Apply the rate limit quotas to a request that is handled outside the pipeline. Raises RateLimited."""
         if self._current.quotas.limits_rates:
             with contextlib.suppress(NotFound, Unavailable):  # there is no such namespace, or it is locked
-                tenant, request = await self._namespaces.select(request)
+                tenant, request = await self._select_or_count(request)
                 await self._enforce_rate_limit(tenant, *await resolve_request(tenant, request))
 
 
@@ -437,10 +448,11 @@ def _is_rate_limited(request: LogicalRequest) -> bool:
     """Return whether a request counts against the rate limit quotas.
 
     The subrequests of a read do not, because a search makes one for each result. Neither do those of a request that
-    removes access, which must not fail halfway because its target has used up a quota. Nor does a check of the gate.
+    removes access, which must not fail halfway because its target has used up a quota. Nor does a check of the gate,
+    unless it is being repeated for the audit log, which a denied user could otherwise fill.
     """
     if (parent := request.parent) is None:
-        return not request.is_gate_check
+        return not request.is_gate_check or request.outcome.audit is not None
     return parent.after_commit is not None and not parent.exempts_subrequests
 
 

@@ -19,15 +19,17 @@ NOT_SERVED: Final = (
 
 def check_served(request: LogicalRequest, route: Route | None) -> None:
     """Raise PermissionDenied unless a login listener serves the request. The error is the same whether or not a mount
-    or route exists.
-
-    The handler of a declared route is responsible for its subrequests.
-    """
-    if request.parent is not None:
-        return
-    # A wrapped response cannot be unwrapped here, and would let anonymous clients fill the storage.
-    if route is None or not route.login_listener or request.op == "help" or request.wrap_ttl:
+    or route exists."""
+    if not is_served(request, route):
         raise PermissionDenied(NOT_SERVED)
+
+
+def is_served(request: LogicalRequest, route: Route | None) -> bool:
+    """Return whether a request's listener serves it. A declared route is responsible for its subrequests."""
+    if not request.login_listener or request.parent is not None:
+        return True
+    # A wrapped response cannot be unwrapped here, and would let anonymous clients fill the storage.
+    return route is not None and route.login_listener and request.op != "help" and not request.wrap_ttl
 
 
 def check_own_account(req: CoreRequest, username: str) -> None:

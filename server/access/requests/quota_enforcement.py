@@ -22,6 +22,7 @@ from ..expiry.expiry_index import DueEntry
 from ..expiry.lease_index import QuotaWatch, unescape
 from ..tokens.entry import ORIGIN, TokenEntry, lease_id
 from ..tokens.tokens import EXPIRY_KIND, TokenStore
+from .login_listener import is_served
 from .quotas import LeaseCount, Quotas, RateLimit
 from .request import CoreRequest, LogicalRequest
 
@@ -50,7 +51,8 @@ class QuotaEnforcer:
         later. ``find_revocation_quota_owner`` returns "" if the request may not use a revocation quota.
         """
         quotas, namespace = self._quotas(), self._namespace.path
-        if quotas.is_exempt(namespace, request.path, resolved.names):
+        # A login listener audits each request that it denies, so an exempt path would let a stranger fill the log.
+        if quotas.is_exempt(namespace, request.path, resolved.names) and is_served(request, resolved.route):
             return
         mount, path = resolved.mount, resolved.relative
         point = mount.point if mount is not None else ""

@@ -1,6 +1,7 @@
 """A login listener serves only the routes that declare it, also to a root token."""
 
 import re
+from functools import partial
 
 import pytest
 from caveau.common.errors import CaveauError, PermissionDenied
@@ -142,3 +143,26 @@ async def test_no_other_setting_of_the_listener_opens_a_route(server):
             assert (response.status, response.errors) == (403, [NOT_SERVED]), request
             await http.close()
         assert (await http.request("POST", "/v1/auth/userpass/login/ann", {"password": "ann"}, "")).status == 200
+
+
+@pytest.mark.parametrize(
+    ("role", "path", "statuses"),
+    [
+        ("login", "sys/generate-root/attempt", [403, 429]),
+        ("default", "sys/generate-root/attempt", [200, 200]),
+        ("login", "sys/seal-status", [200, 200]),
+    ],
+)
+async def test_a_path_is_exempt_from_rate_limits_only_where_it_is_served(server, role, path, statuses):
+    await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+    async with serving(server, role=role) as http:
+        assert [(await http.request("GET", f"/v1/{path}")).status for _ in statuses] == statuses
+
+
+async def test_a_missing_namespace_does_not_evade_rate_limits(server):
+    await server.call("update", "sys/namespaces/team")
+    async with serving(server, role="login") as http:
+        send = partial(http.request, "GET", "/v1/sys/internal/ui/mounts", x_vault_namespace="missing")
+        assert [(await send()).status for _ in range(2)] == [404, 404]
+        await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+        assert [(await send()).status for _ in range(2)] == [404, 429]
