@@ -108,9 +108,9 @@ class Record:
         self.token, self.decision, self.op, self.mount = req.token, decision, req.op, req.mount
         self.namespace, self._mount_resolved = req.namespace, True
 
-    def set_user(self, token: TokenEntry) -> None:
+    def set_user(self, token: TokenEntry, decision: Decision) -> None:
         """Name a user whom the handler has identified without a token, in the entries that are not yet written."""
-        self.token, self.request_fragments = token, None
+        self.token, self.decision, self.request_fragments = token, decision, None
 
     def begin_handler(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:
         """Mark the start of the handler. Returns whether the caller must first await ``write_and_wait``.

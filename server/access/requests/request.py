@@ -51,7 +51,7 @@ class AuditRecord(Protocol):
     def set_routing(self, req: CoreRequest, decision: Decision | None) -> None:
         """Record the request's mount, token and policy decision."""
 
-    def set_user(self, token: TokenEntry) -> None:
+    def set_user(self, token: TokenEntry, decision: Decision) -> None:
         """Record a stand-in for the token of a user whom the handler has identified without one."""
 
     def begin_handler(self, req: CoreRequest, decision: Decision | None, *, changes: bool) -> bool:

@@ -85,7 +85,7 @@ class GateRoutes(TokenRoutes):
         if code is None or user is None:  # For example, another tab has replaced the verifier. The login starts again.
             return _redirect(return_url)
         await self._check_assignment(req, client, user)
-        self.tokens.audit_as(req, user)
+        self.tokens.audit_as(req, user, allowed=True)
         if not (cookie := await self._store_login(req, client, code, user)):
             return _page(403, "The account with which you logged in no longer exists.", can_log_out=True)
         return _redirect(return_url, LOGIN_COOKIE.header(cookie))
@@ -123,7 +123,7 @@ class GateRoutes(TokenRoutes):
     async def _check_assignment(self, req: CoreRequest, client: Client, user: Profile) -> None:
         """Raise PermissionDenied, which is audited with the user, unless the user may use the application now."""
         if not await self.oidc.is_assigned(req.storage, client, user):
-            self.tokens.audit_as(req, user)
+            self.tokens.audit_as(req, user, allowed=False)
             error = PermissionDenied("permission denied: the user is not assigned to this application")
             error.response = _page(403, f"The user {user.name} may not use this application.", can_log_out=True)
             raise error

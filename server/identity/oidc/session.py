@@ -15,7 +15,7 @@ from ....common.errors import PermissionDenied
 from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....storage.prefix import PrefixView
-from ...access.policy import ACL
+from ...access.policy import ACL, Decision
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import ALIAS_METADATA, CREATOR, TokenEntry
@@ -152,11 +152,11 @@ class ProviderTokens:
         # A request from another site lacks the cookie. Deleting it then would hide the logins from the next logout.
         return browsers.BROWSER_COOKIE.header("") if self.has_browser_id(req) else {}
 
-    def audit_as(self, req: CoreRequest, user: Profile) -> None:
-        """Name a user in the audit entries of a request that has no token."""
+    def audit_as(self, req: CoreRequest, user: Profile, *, allowed: bool) -> None:
+        """Name a user, and whether they are admitted, in the audit entries of a request that has no token."""
         if (record := req.logical_request.outcome.audit) is not None:
             token = TokenEntry(namespace=req.namespace.token_id, entity_id=user.id, display_name=user.name)
-            record.set_user(token._replace(creation_time=self._clock.time()))
+            record.set_user(token._replace(creation_time=self._clock.time()), Decision(allowed))
 
     def new_login_challenge(self, req: CoreRequest, request: Sequence[str]) -> str:
         """Return a signed timestamp for an authorization request. ``request`` has the values that identify the request.
