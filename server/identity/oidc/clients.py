@@ -24,7 +24,7 @@ from ...config.public_address import parse_url
 from .base import Name, OidcEngine, check_unused, requested_changes
 from .icons import icon_field, set_icon
 from .keys import KeyRoutes
-from .records import ANY, Assignment, Client
+from .records import ANY, GATE_PROVIDER, Assignment, Client
 
 _CLIENT_ID_PREFIX = "oidc/client-id/"
 _ID_LENGTH, _SECRET_LENGTH = 32, 64
@@ -71,7 +71,13 @@ class ClientRoutes(KeyRoutes):
         if old is not None and bool(old.protected_address) != bool(client.protected_address):
             raise InvalidRequest("protected_address cannot be added or removed: delete the client, and create it again")
         if client.protected_address:
-            client = await self._protected_client(req, p.name, client)
+            client = _protected_client(client)
+            if old is None or old.protected_address != client.protected_address:
+                await self._check_host_is_free(req, p.name, client)
+                # The host of a former address still gets its cookies. They must never work again, at any address.
+                client = replace(client, instance=random_id())
+                if old is not None and icon is None:  # The icon is stored with the instance.
+                    icon = (await icon_field(req.storage, p.name, old)).get("icon")
         if client.client_type not in (CONFIDENTIAL, PUBLIC):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
@@ -108,29 +114,17 @@ class ClientRoutes(KeyRoutes):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
         return Response(warnings=[*ignored, *map(Advice, warnings[:_MAX_WARNINGS])]) if warnings or ignored else None
 
-    async def _protected_client(self, req: CoreRequest, name: str, client: Client) -> Client:
-        """Validate the client of a protected application, and return it with its address as a browser spells it."""
-        address = client.protected_address.strip().lower().removesuffix("/").removesuffix(":443")
-        try:
-            url = urlsplit(parse_url(address))
-        except InvalidRequest:
-            url = urlsplit("")
-        if url.scheme != "https" or url.path:
+    async def _check_host_is_free(self, req: CoreRequest, name: str, client: Client) -> None:
+        """Raise InvalidRequest if a protected application would get the cookies of another one, or of this server."""
+        clients = self.oidc.clients.items(req.storage)
+        taken = [other.protected_address async for other_name, other in clients if other_name != name]
+        provider = existing(await self.oidc.providers.get(req.storage, GATE_PROVIDER))
+        taken.append(self.oidc_url(req, provider.issuer, ""))
+        if urlsplit(client.protected_address).hostname in {urlsplit(url).hostname for url in taken}:
             raise InvalidRequest(
-                "protected_address must be an HTTPS URL without a path, such as https://app.example.com"
+                "Caveau or another protected application has this host name. Each needs its own, because browsers "
+                "send cookies to all ports of a host"
             )
-        if client.redirect_uris or client.client_credentials or client.refresh_token_ttl:
-            raise InvalidRequest(
-                "a client with a protected_address gets no tokens, so it cannot have redirect_uris, client_credentials "
-                "or refresh_token_ttl"
-            )
-        async for other_name, other in self.oidc.clients.items(req.storage):
-            if other_name != name and urlsplit(other.protected_address).hostname == url.hostname:
-                raise InvalidRequest(
-                    "another protected application has this host name. Each needs its own, because browsers send "
-                    "cookies to all ports of a host"
-                )
-        return replace(client, protected_address=url.geturl())
 
     async def _check_chosen_id(self, req: CoreRequest, client_id: str) -> None:
         """Raise InvalidRequest or PermissionDenied unless the caller may give a new client this ID."""
@@ -185,6 +179,23 @@ class ClientRoutes(KeyRoutes):
     async def client_name(self, view: ReadView, client_id: str) -> str:
         name = await view.get(_CLIENT_ID_PREFIX + client_id) if _CLIENT_ID_PATTERN.fullmatch(client_id) else None
         return (name or b"").decode()
+
+
+def _protected_client(client: Client) -> Client:
+    """Validate the client of a protected application, and return it with its address as a browser spells it."""
+    address = client.protected_address.strip().lower().removesuffix("/").removesuffix(":443")
+    try:
+        url = urlsplit(parse_url(address))
+    except InvalidRequest:
+        url = urlsplit("")
+    if url.scheme != "https" or url.path:
+        raise InvalidRequest("protected_address must be an HTTPS URL without a path, such as https://app.example.com")
+    if client.redirect_uris or client.client_credentials or client.refresh_token_ttl:
+        raise InvalidRequest(
+            "a client with a protected_address gets no tokens, so it cannot have redirect_uris, client_credentials "
+            "or refresh_token_ttl"
+        )
+    return replace(client, protected_address=url.geturl())
 
 
 def _client_warnings(client: Client) -> Iterator[str]:

@@ -147,6 +147,7 @@ class Client(Settings):
         str, Field("Name that users see on their dashboard and on the login page. Defaults to the client's name.")
     ] = later_field("", ignorable=True)
     # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
+    # A protected application gets a new one with each new address.
     instance: str = later_field("", ignorable=True)
 
     @property
@@ -165,10 +166,8 @@ class Client(Settings):
         return (self.gate_callback,) if self.protected_address else self.redirect_uris
 
     def has_gate_login(self, grant: RefreshGrant) -> bool:
-        """Return whether a grant is a login to this protected application. The host of a former address still gets
-        its cookies, so they must not work at the new one."""
-        is_at_address = grant.protected_address == self.protected_address
-        return is_at_address and self.is_same(grant.client_id, grant.client_instance)
+        """Return whether a grant is a login to this protected application, since it got its current address."""
+        return self.is_same(grant.client_id, grant.client_instance)
 
     def wire(self) -> dict[str, Any]:
         """Omit two settings unless they are set, so that they do not change the responses for other clients."""

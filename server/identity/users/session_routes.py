@@ -8,6 +8,7 @@ from typing import Annotated, Final
 from ....common.clock import rfc3339
 from ....common.errors import InvalidRequest, PermissionDenied
 from ....framework import Field, NoParams, Params, Response, read, update
+from ....framework.toolkit.intact_reads import IntactView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests, constant_handler
 from ...access.tokens.entry import TokenEntry
@@ -16,6 +17,7 @@ from ..accounts import Accounts, name_list, visible_name
 from ..base import EntityId
 from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from ..credentials.sessions import Scope, Sessions
+from ..oidc.records import OidcCollections
 from ..store.records import Entity
 from ..store.refresh_grants import RefreshGrant
 from ..store.store import IdentityStore
@@ -126,9 +128,13 @@ class SessionRoutes(RouteGroup):
     ) -> dict[str, RefreshGrant]:
         """Return an entity's logins to protected applications by accessor. ``mounts`` selects auth mounts."""
         grants = await self.identity.refresh_grants.gate_logins(self.identity.view(req), entity.id, self.clock.time())
+        # Deleting an application or changing its address invalidates its logins, which stay stored until they expire.
+        clients = OidcCollections().clients.items(IntactView(req.storage))
+        applications = [client async for _, client in clients] if grants else []
         return {
             _GATE_ACCESSOR_PREFIX + name[:_GATE_ACCESSOR_DIGITS]: grant
             for name, grant in grants.items()
+            if any(application.has_gate_login(grant) for application in applications)
             if (alias := entity.alias(grant.alias_id)) and (mounts is None or alias.mount_accessor in mounts)
         }
 

@@ -10,6 +10,7 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.framework import Response
+from caveau.framework.totp import Totp
 from caveau.server.identity.store import refresh_grants
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
@@ -394,6 +395,8 @@ async def test_checks_write_nothing_and_only_logins_and_denials_are_audited(serv
     ] == [
         (server.ids["ann"], "ann", False), (server.ids["eve"], "userpass-eve", True), (server.ids["ann"], "ann", True),
     ]  # fmt: skip
+    results = [entry["auth"]["policy_results"] for entry in entries if "/gate/" in entry["request"]["path"]]
+    assert [result["allowed"] for result in results] == [True, False]
     assert f"the user is not assigned to {APP}" in text
     assert not [value for value in ann.cookies.values() if value[-43:] in text]
 
@@ -402,6 +405,17 @@ async def test_a_stranger_at_a_login_listener_gets_no_exemption_from_rate_limits
     await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
     async with serving(server, role="login") as outside:
         assert [await Visitor(outside).status() for _ in range(2)] == [403, 429]
+
+
+async def test_a_removed_user_cannot_fill_the_audit_log_despite_a_rate_limit(server, http, ann, tmp_path):
+    log, bob = tmp_path / "audit.log", await Visitor(http).enter("bob")
+    await server.call("update", "sys/audit/file", {"type": "file", "options": {"file_path": str(log)}})
+    await server.call("update", "identity/group/name/family", {"member_entity_ids": [server.ids["bob"]]})
+    await server.call("update", "sys/quotas/rate-limit/all", {"rate": 1, "interval": "1h"})
+    assert await ann.status() == 403
+    text = await asyncio.to_thread(log.read_text)
+    assert (await ann.status(), await bob.status()) == (429, 200)
+    assert await asyncio.to_thread(log.read_text) == text
 
 
 # The end of access
@@ -475,6 +489,20 @@ async def test_a_passkey_login_ends_them_if_it_is_another_users(server, ann, nam
     assert await ann.status() == status
 
 
+async def test_another_users_login_ends_them_once_its_second_factor_has_passed(server, ann):
+    method = (await server.call("update", "identity/mfa/method/totp", {"issuer": "Caveau"})).data["method_id"]
+    ids = {"method_id": method, "entity_id": server.ids["eve"]}
+    url = (await server.call("update", "identity/mfa/method/totp/admin-generate", ids)).data["url"]
+    totp = Totp(dict(parse_qsl(urlsplit(url).query))["secret"], 30, 6, "SHA1")
+    enforcement = {"mfa_method_ids": [method], "identity_entity_ids": [server.ids["eve"]]}
+    await server.call("update", "identity/mfa/login-enforcement/eve", enforcement)
+    pending = (await ann.post("auth/userpass/login/eve", {"password": PASSWORD})).json["auth"]["mfa_requirement"]
+    assert await ann.status() == 200
+    payload = {method: [totp.code(totp.counter(server.clock.time()))]}
+    await ann.post("sys/mfa/validate", {"mfa_request_id": pending["mfa_request_id"], "mfa_payload": payload})
+    assert await ann.status() == 302
+
+
 async def test_another_users_pasted_token_ends_them_when_it_is_used_for_an_application(server, ann):
     wiki = replace(await add_wiki(ann), token=await log_in(server, "bob"))
     await wiki.enter()
@@ -497,6 +525,20 @@ async def test_logins_are_listed_and_revoked_as_sessions(server, http, ann):
     assert await wiki.status() == 302
     await ann.enter()
     assert (await server.call("update", f"{path}/revoke", {"all": True})).data["revoked_sessions"] == 2
+
+
+@pytest.mark.parametrize("event", ["moved and moved back", "deleted and created again"])
+async def test_logins_end_for_good_with_their_application_or_its_address(server, ann, event):
+    wiki = await (await add_wiki(ann)).enter()
+    if event == "moved and moved back":
+        await server.call("update", CLIENT, {"protected_address": "https://new.example"})
+    else:
+        await server.call("delete", CLIENT)
+    await server.call("update", CLIENT, {"protected_address": APP, "assignments": "family"})
+    assert (await ann.status(), await wiki.status()) == (302, 200)
+    listed = (await server.call("read", f"identity/entity/id/{server.ids['ann']}/sessions")).data["sessions"]
+    assert [session.get("application") for session in listed] == [None, "https://wiki.example"]
+    await ann.enter()
 
 
 async def test_logins_and_refresh_tokens_have_separate_limits(server, http, ann, monkeypatch):
@@ -539,6 +581,8 @@ async def test_an_application_in_a_namespace(server, http, ann):
         *(("new", {"protected_address": address}, "HTTPS URL") for address in
           ("http://a.example", "https://a.example/path", "a.example", "https://a.example{", "https://u@a.example")),
         ("new", {"protected_address": f"{APP}:8443"}, "has this host name"),
+        ("new", {"protected_address": "https://Caveau.example:8443"}, "has this host name"),
+        ("app", {"protected_address": "https://caveau.example"}, "has this host name"),
         ("app", {"redirect_uris": "https://a.example/cb"}, "gets no tokens"),
         ("app", {"client_credentials": True}, "gets no tokens"),
         ("app", {"refresh_token_ttl": 60}, "gets no tokens"),
@@ -554,3 +598,9 @@ async def test_the_address_is_stored_as_a_browser_spells_it(server, ann):
     await server.call("update", CLIENT, {"protected_address": "https://APP.example:443/"})
     assert (await server.call("read", CLIENT)).data["protected_address"] == APP
     assert await ann.status() == 200
+
+
+async def test_access_can_be_removed_after_the_server_has_moved_to_the_applications_host(server, ann):
+    await server.call("update", "sys/config/address", {"address": f"{APP}:8200"})
+    await server.call("update", CLIENT, {"assignments": []})
+    assert await ann.status() == 403

@@ -64,3 +64,10 @@ async def test_anything_else_is_ignored_with_a_warning(provider, settings, messa
     assert message in response.warnings[0]
     assert (await provider.server.read("oidc/client/app"))["id_token_ttl"] == 77
     assert await applications(provider) == APP
+
+
+async def test_a_protected_application_keeps_its_icon_at_a_new_address(provider):
+    server = provider.server
+    await server.write("oidc/client/wiki", protected_address="https://old.example", icon=image())
+    await server.write("oidc/client/wiki", protected_address="https://new.example")
+    assert (await server.call("read", "identity/oidc/client/wiki")).data["icon"] == image()
