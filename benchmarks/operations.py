@@ -1,6 +1,6 @@
 """Compare the CPU time of each operation with OpenBao's, on a small input and on one that is ten times as large.
 
-    python benchmarks/operations.py                      # about a quarter of an hour
+    python benchmarks/operations.py                      # about half an hour
     python benchmarks/operations.py --only 'Groups|CLI'  # the scenarios whose name matches
 
 README.md in this directory describes the method. The rows are in ``scenarios/``.

@@ -58,10 +58,7 @@ def machines(s: Session, size: int) -> Iterator[Operation]:
 def users(s: Session, size: int) -> Iterator[Operation]:
     headers = dict(line.split(": ", 1) for line in check_load(s.server).headers)
     s.each(lambda n: s.put("identity/entity", name=f"user{n}"), range(size))
-    fill(s, size)
-    s.each(lambda n: s.put(f"kv/metadata/app/s{n}", custom_metadata={"expires": "2020-01-01"}), range(size))
     yield _Ours("a check of forward auth", lambda _: s.send("GET", "/gate/app", token="", **headers))
-    yield _Ours("read the problems, with an expired secret for each", lambda _: s.get("sys/problems"))
 
     def add(name: str) -> str:
         s.cli("user", "add", name, stdin="a long enough password\n" * 2)
