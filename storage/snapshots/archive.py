@@ -22,7 +22,6 @@ from __future__ import annotations
 import hashlib
 import os
 import sqlite3
-import zlib
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping
 from functools import partial
 from pathlib import Path
@@ -70,15 +69,18 @@ def archive_chunks(
 
     ``size`` is the sum of ``entry_size`` over ``entries``, and ``seal`` encrypts the checksums.
     """
+    from isal import isal_zlib  # four times as fast as zlib, and not needed to read a snapshot
+
     version = INCOMPLETE_VERSION if meta.get("incomplete") else VERSION
     meta_json = orjson.dumps({"version": version, "id": "caveau", "term": 0, **meta, "state_size": size, "size": size})
     # wbits=31 selects gzip. Only keys are compressible, not ciphertext, so a higher level would be wasted.
-    compressor = zlib.compressobj(1, wbits=31, strategy=zlib.Z_RLE)
+    compressor = isal_zlib.compressobj(1, wbits=31)
 
     def tar_member(name: str, content: bytes) -> bytes:
         return _header(name, len(content)) + content + _padding(len(content))
 
-    yield compressor.compress(tar_member(META, meta_json) + _header(STATE, size)) + compressor.flush(zlib.Z_SYNC_FLUSH)
+    beginning = tar_member(META, meta_json) + _header(STATE, size)
+    yield compressor.compress(beginning) + compressor.flush(isal_zlib.Z_SYNC_FLUSH)
     digest, remaining = hashlib.sha256(), size
     for chunk in encode_entries(entries):
         remaining -= len(chunk)
