@@ -9,7 +9,7 @@ import base64
 import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field, replace
-from functools import cached_property
+from functools import cached_property, lru_cache
 from typing import Any, TypeVar, cast
 
 import orjson
@@ -141,7 +141,7 @@ class Issuer:
     def has_issued(self, certificate: x509.Certificate) -> bool:
         """Return whether the CA of this issuer has signed ``certificate``."""
         # The names may be encoded differently by another tool, which many clients ignore.
-        return certificate.issuer == self.subject and self.has_signed(certificate, certificate.tbs_certificate_bytes)
+        return certificate.issuer == self.subject and _has_signed_certificate(self.certificate, certificate)
 
     def has_signed(self, signed: x509.Certificate | x509.CertificateRevocationList, content: bytes) -> bool:
         """Return whether the signature in ``signed`` is that of this issuer's key over ``content``."""
@@ -432,6 +432,12 @@ def is_issued_by_parent(parent: x509.Certificate, child: x509.Certificate) -> bo
     return parent.subject.public_bytes() == child.issuer.public_bytes() and _has_signed(
         parent, child, child.tbs_certificate_bytes
     )
+
+
+@lru_cache(8)
+def _has_signed_certificate(signer: x509.Certificate, certificate: x509.Certificate) -> bool:
+    """Several steps of a revocation need this result. Certificates are equal only if their signatures are, too."""
+    return _has_signed(signer, certificate, certificate.tbs_certificate_bytes)
 
 
 def _has_signed(

@@ -164,7 +164,7 @@ class RevocationStore(Store):
         revocations, folders = await read_revocations(storage, serial), index_folders(authorities, certificate)
         if (stored_der := await storage.get(CERTIFICATES + serial)) is None:
             self.store_certificate(storage, serial, der)
-        is_stored = stored_der is None or _is_same(parse_certificate(stored_der), certificate)
+        is_stored = stored_der in (None, der) or _is_same(parse_certificate(stored_der), certificate)
 
         def is_recorded(other: Revocation) -> bool:
             if other.certificate:

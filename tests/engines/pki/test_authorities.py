@@ -620,3 +620,13 @@ async def test_an_issuer_is_recognized_with_another_signature(server):
         await post("revoke", token, certificate=with_other_signature(signed[0]["issuing_ca"]))
     await post("revoke", certificate=altered)
     assert (await server.call("read", f"pki/issuer/{issuer}")).data["revoked"]
+
+
+async def test_revoking_a_certificate_does_not_validate_a_copy_with_an_invalid_signature(pki):
+    await pki.root()
+    await pki.post("roles/any", allow_any_name=True, key_type="ec", ttl="1h", no_store=True)
+    genuine = (await pki.post("issue/any", common_name="a.example.com"))["certificate"]
+    der = certificate(genuine).public_bytes(Encoding.DER)
+    assert (await pki.post("revoke", certificate=genuine))["state"] == "revoked"
+    with raises(InvalidRequest, match="unable to verify signature"):
+        await pki.post("revoke", certificate=pem.encode(der[:-1] + bytes([der[-1] ^ 1])))
