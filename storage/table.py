@@ -40,7 +40,7 @@ _GET_OR_LENGTH = (  # the length instead of a long value
     " ELSE v END FROM kv WHERE k = ?"
 )
 _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
-_KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND typeof(k) = 'text' ORDER BY k LIMIT ?"
+_KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND (? OR typeof(k) = 'text') ORDER BY k LIMIT ?"
 _BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
 _FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
@@ -132,10 +132,13 @@ class Table:
             after = [stored for (stored,) in self.reader.execute(_FROM, (key,))]
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
-        keys = [*reversed(before), key, *after]
-        if not all(type(stored) is str for stored in keys) or any(low > high for low, high in pairwise(keys)):
-            raise damaged_file(self.path, "its keys are out of order")
+        self._check_order([*reversed(before), key, *after])
         return before[:1] + after[:1]
+
+    def _check_order(self, keys: Sequence[str]) -> None:
+        """Raise DamagedFile unless ``keys`` are sorted. Damage to a row's header can also change the type of a key."""
+        if not all(type(key) is str for key in keys) or any(low > high for low, high in pairwise(keys)):
+            raise damaged_file(self.path, "its keys are out of order")
 
     def get_in_thread(self, key: str) -> bytes | None:
         """Return the value at ``key``, whatever its size. Call this in a worker thread. Raises StoreError on failure.
@@ -182,17 +185,22 @@ class Table:
     def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
         """Return up to ``limit`` full keys under ``prefix`` that sort after ``after``, at any depth.
 
-        Raises DamagedFile if the keys under ``prefix`` are out of order. A walk through the whole store gets them as
-        they are, because its purpose may be to find damage.
+        Raises DamagedFile if the keys under ``prefix`` are out of order. A walk through the whole store gets all keys
+        that are text as they are, because its purpose may be to find damage.
         """
+        start = max(prefix, after + "\0")
         # The extra row reveals a damaged last key, after which the next call would continue at the wrong position.
-        values = (max(prefix, after + "\0"), prefix_end(prefix) if prefix else _MAX_KEY, limit + 1)
+        values = (start, prefix_end(prefix) if prefix else _MAX_KEY, bool(prefix), limit + 1)
         try:
             keys = [key for (key,) in self.reader.execute(_KEYS, values)]
         except sqlite3.Error as error:
             raise sqlite_store_error(self.path, error) from error
-        if prefix and [prefix, *keys] != sorted([prefix, *keys]):
-            raise damaged_file(self.path, "its keys are out of order")
+        if prefix:
+            self._check_order([prefix, *keys])
+            # A damaged key can also make the scan start too late or end too early. It is then next to that position.
+            self.neighbors(start)
+            if 0 < len(keys) <= limit:
+                self.neighbors(keys[-1] + "\0")
         return keys[:limit]
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:

@@ -7,6 +7,7 @@ from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+from caveau.common.errors import DamagedFile
 from caveau.storage.inmem import InmemStore
 from caveau.storage.table import Table
 from caveau.storage.walk import key_batches, list_keys
@@ -33,3 +34,29 @@ def test_a_walk_does_not_read_the_rows_before_its_prefix(tmp_path):
         reader.set_progress_handler(lambda: steps.append(1), 1)
         assert Table(tmp_path, reader).keys("b/", "", 10) == ["b/1"]
     assert len(steps) < 200
+
+
+@pytest.mark.parametrize("number", range(1, 8))
+@pytest.mark.parametrize("limit", [1, 100])
+@pytest.mark.parametrize("damaged", [b"\x03\x0db/", b"\x13\x0dA/", b"\x13\x0dz/"], ids=["number", "earlier", "later"])
+def test_a_walk_under_a_prefix_does_not_skip_a_damaged_key(tmp_path, number, limit, damaged):
+    """The first byte of ``damaged`` is the type of the key in the row's header."""
+    file, name = tmp_path / "table", str(number).encode()
+    with closing(sqlite3.connect(file)) as writer, writer:
+        writer.execute("PRAGMA synchronous = OFF")
+        writer.execute("CREATE TABLE kv (k TEXT PRIMARY KEY, v) WITHOUT ROWID")
+        writer.executemany("INSERT INTO kv VALUES (?, '')", [(f"{folder}/{n}",) for folder in "bcd" for n in range(9)])
+    file.write_bytes(file.read_bytes().replace(b"\x13\x0db/" + name, damaged + name))
+    with closing(sqlite3.connect(file)) as reader:
+        table = Table(file, reader)
+
+        def walk(prefix: str) -> list[str]:
+            keys = [""]
+            while len(batch := table.keys(prefix, keys[-1], limit)) == limit:
+                keys += batch
+            return [*keys[1:], *batch]
+
+        with pytest.raises(DamagedFile, match="out of order"):
+            walk("b/")
+        assert walk("d/") == [f"d/{n}" for n in range(9)]
+        assert {type(key) for key in table.keys("", "", 100)} == {str}
