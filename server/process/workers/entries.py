@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final
 
 import orjson
@@ -18,7 +18,7 @@ _NOT_FOUND, _FOUND, _FAILED = b"-", b"+", b"!"  # first byte of a response; a 4-
 
 
 class RemoteStorage:
-    """A read-only ``Physical`` backend that sends its reads to the server process. Writes raise NeedsLeader."""
+    """A read-only ``Physical`` backend that reads through the server process. Writes and walks raise NeedsLeader."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader, self._writer = reader, writer
@@ -41,6 +41,11 @@ class RemoteStorage:
         """
         names: list[str] = orjson.loads(await self._request("list", prefix, after, limit) or b"[]")
         return names
+
+    async def keys(self, prefix: str, after: str, limit: int) -> Sequence[str]:
+        """Leave the request to the server. A walk takes several reads, and a worker may not notice a commit between
+        them."""
+        raise NeedsLeader
 
     def commit(self, batch: Batch) -> Awaitable[None]:
         raise NeedsLeader

@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import socket
+from unittest.mock import AsyncMock
 
 import pytest
-from caveau.common.errors import StoreError
-from caveau.server.process.workers.entries import RemoteStorage
+from caveau.common.errors import NeedsLeader, StoreError
+from caveau.server.process.workers.entries import RemoteStorage, serve_storage_requests
+from caveau.storage.inmem import InmemStore
+from caveau.storage.store import Store
+from caveau.tests.storage.store.held import ReversingCipher
 
 
 async def test_pending_reads_fail_only_if_the_server_exits():
@@ -26,3 +30,21 @@ async def test_pending_reads_fail_only_if_the_server_exits():
         assert pending.done() is server_exits
         pending.cancel()
         theirs.close()
+
+
+async def test_a_worker_lists_a_folder_but_leaves_a_whole_tree_to_the_server():
+    """Otherwise, the list of groups could count a group's members from both before and after a change."""
+    await (physical := InmemStore()).open()
+    store, (ours, theirs) = Store(physical, ReversingCipher()), socket.socketpair()
+    await store.change({"members/group/ann": b""})
+    streams = await asyncio.open_unix_connection(sock=theirs)
+    serving = asyncio.create_task(serve_storage_requests(*streams, store, AsyncMock()))
+    entries = RemoteStorage(*await asyncio.open_unix_connection(sock=ours))
+    worker = Store(entries, ReversingCipher())
+    try:
+        assert await worker.list("members/") == ["group/"]
+        with pytest.raises(NeedsLeader):
+            await worker.list_tree("members/")
+    finally:
+        await entries.close()
+        await serving
