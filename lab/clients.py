@@ -56,7 +56,8 @@ class Clients:
         self._is_leader = asyncio.Event()
         self._generation = object()  # identifies the current set of clients; older ones stop
         self._tasks: set[asyncio.Task[None]] = set()
-        self._next_writes: dict[int, int] = {}  # by open-loop writer: the number of its next write in this term
+        # By open-loop writer and its start, because the next run reuses the number: its next write in this term.
+        self._next_writes: dict[tuple[int, float], int] = {}
         self._recorded = 0  # the last entry whose stages were recorded
         engine.subscribe(self)
 
@@ -108,13 +109,14 @@ class Clients:
         A new leader continues after the last committed write. It therefore retries the writes that have failed, and
         those that became due while there was no leader.
         """
+        writer = number, writers.start
         while True:
             await self._is_leader.wait()
             if generation is not self._generation:
                 return
-            if number not in self._next_writes:
-                self._next_writes[number] = max(round((self.value(number) - writers.start) * writers.rate) + 1, 0)
-            due = writers.start + self._next_writes[number] / writers.rate
+            if writer not in self._next_writes:
+                self._next_writes[writer] = max(round((self.value(number) - writers.start) * writers.rate) + 1, 0)
+            due = writers.start + self._next_writes[writer] / writers.rate
             if (remaining := due - self._clock()) > 0:
                 await asyncio.sleep(remaining)
                 continue
@@ -123,7 +125,7 @@ class Clients:
             except Overloaded:
                 await asyncio.sleep(_RETRY_INTERVAL_SECONDS)
                 continue
-            self._next_writes[number] += 1
+            self._next_writes[writer] += 1
             committed = self._engine.propose({_key(number): _TIME.pack(due) + padding})
             committed.add_done_callback(partial(self._on_open_loop_response, number, due))
 

@@ -10,6 +10,7 @@ import pytest
 from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.experiments.measures import MEASURES
 from caveau.lab.experiments.run import Run
+from caveau.lab.perform import perform
 from caveau.lab.simulation.world import simulate_run
 
 pytestmark = pytest.mark.heavy
@@ -108,3 +109,13 @@ def test_a_pause_of_a_writer_at_the_start_of_measurement_is_no_stall(fault, long
     text = f"writers = 1 every 1s\nreaders = 1 every 1s\n{fault}\nat 1200ms: measure\nat 2800ms: end"
     run = simulate_run(parse_experiment(text), 1)
     assert [MEASURES[name].evaluate(run) for name in ("wait", "read-wait")] == pytest.approx([longest] * 2, abs=0.03)
+
+
+def test_an_open_loop_writer_starts_again_in_the_next_run_on_the_same_cluster(monkeypatch):
+    async def perform_twice(*arguments, **options):
+        await perform(*arguments, **options)
+        return await perform(*arguments, **options)
+
+    monkeypatch.setattr("caveau.lab.simulation.world.perform", perform_twice)
+    run = simulate_run(parse_experiment("writers = 100/s\nat 500ms: end"), 1)
+    assert len(run.writes) >= 50
