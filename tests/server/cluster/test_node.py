@@ -21,6 +21,6 @@ METRICS = ListenerConfig(address="127.0.0.1:8210", role="metrics_only")
 def test_the_port_is_one_that_other_nodes_can_reach(tmp_path, monkeypatch, listeners, host, port):
     store = ClusterStore.from_config({"path": str(tmp_path), "node_id": "a"})
     cluster = Cluster(store, ServerConfig(listeners=listeners, api_addr=f"https://{host}:8200"), FakeClock())
-    monkeypatch.setattr(cluster.port, "bind", lambda host, port: port)  # These addresses are not ours.
+    monkeypatch.setattr(cluster.port, "bind", lambda host, port, free_bind: port)  # These addresses are not ours.
     cluster.bind()
     assert cluster.address == f"{host}:{port}"
