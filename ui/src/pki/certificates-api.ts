@@ -5,6 +5,8 @@ import { encodePath, listKeys, listWithInfo, nullIfDenied } from "../api";
 export interface Certificate {
   serial: string;
   name: string;
+  /** The common name and the DNS SANs, for searching. */
+  names: string[];
   notAfter: string;
   /** Null if the user may not list the revoked certificates. */
   revoked: boolean | null;
@@ -37,6 +39,7 @@ export async function listCertificates(mount: string): Promise<Certificate[]> {
         certificates.push({
           serial,
           name: names.find((name) => name !== "localhost") ?? names[0] ?? serial,
+          names,
           notAfter: info.not_after,
           revoked: revoked && revoked.has(serial),
         });

@@ -160,7 +160,7 @@ export function IssuedCertificates({ mount }: { mount: string }): JSX.Element {
               <SearchableList
                 label={`Search the certificates in ${mount}`}
                 items={visible}
-                textOf={({ names, serial }) => `${names} ${serial}`}
+                textOf={({ names, serial }) => `${names.join(" ")} ${serial}`}
               >
                 {(matches) => (
                   <VirtualList label={`Certificates in ${mount}`} items={matches}>
