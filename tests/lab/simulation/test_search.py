@@ -54,7 +54,7 @@ def test_a_lack_of_progress_is_a_violation(break_sending, peers, copies, violati
         ("", "-seed=1", 0, "Warning: the same data was sent many times"),
         ("expect progress", "-seed=1", 1, "\nthe same data was sent many times"),
         ("expect progress", "", 1, "works only in a simulation"),
-        ("expect progress\nelection = 2s", "-seed=1", 1, "requires the default rules, timeouts and clocks"),
+        ("expect progress\nelection = 2s", "-seed=1", 1, "requires the default rules, timeouts, clocks and batching"),
     ],
 )
 def test_a_lack_of_progress_fails_a_file_only_on_request(
