@@ -71,7 +71,7 @@ class Driver:
         timeouts: Timeouts | None = None,
         storage: NodeStorage | None = None,
         create_raft: Callable[..., Raft] = Raft,
-        node_loop_class: type[NodeLoop] = NodeLoop,
+        node_loop_class: type[NodeLoop] | None = None,
     ) -> None:
         """Without a ``transport``, the node has no peers. ``multiplier`` scales all timeouts; raises ValueError unless
         it is from 1 to 10. For ``disk`` and ``critical_keys``, see ``NodeStorage``. Experiments replace ``timeouts``,
@@ -80,7 +80,7 @@ class Driver:
         self._path = path
         self._transport = transport or NullTransport()
         self._timeouts = timeouts or Timeouts(multiplier)
-        self._create_raft, self._node_loop_class = create_raft, node_loop_class
+        self._create_raft, self._node_loop_class = create_raft, node_loop_class or NodeLoop
         self._clock = clock
         self._random = random or SystemRandom().random
         self._events = EventDispatcher(self._transport, node_id)

@@ -8,6 +8,7 @@ from dataclasses import replace
 import pytest
 from caveau.common.errors import StorageDamaged
 from caveau.server.identity.credentials.credentials import KINDS
+from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.repair.stopped.outcome import RepairResult, format_sections
 from caveau.server.repair.stopped.run import Declined
 from caveau.storage.barrier import KEYRING
@@ -84,7 +85,7 @@ def test_the_servers_own_bookkeeping_is_no_reason_to_lose_a_token(history, files
         history.repair(location, snapshot=snapshot_of(tmp_path, history.entries))
 
 
-@pytest.mark.parametrize("folder", [kind.folder for kind in KINDS if kind.folder])
+@pytest.mark.parametrize("folder", [kind.folder for kind in KINDS if kind.folder not in ("", MACHINE_CERTIFICATES)])
 def test_no_kind_of_token_comes_from_a_snapshot(history, files, tmp_path, folder):
     key = f"namespaces/root/{folder}revoked"
 
@@ -94,6 +95,19 @@ def test_no_kind_of_token_comes_from_a_snapshot(history, files, tmp_path, folder
     snapshot = snapshot_of(tmp_path, {key: (old := history.run(files("sqlite"), encrypt))})
     location = replace(history, batches=[history.entries | {key: bytes(60)}]).write("sqlite", tmp_path / "damaged")
     assert history.repair(location, snapshot=snapshot).results == {key: RepairResult.REVOKED}
+    assert history.stored(location).get(key) != old
+
+
+def test_a_machines_certificate_names_come_from_a_snapshot_only_with_consent(history, files, tmp_path):
+    """They are a permission, like a policy, and a name may have been removed since."""
+    key = f"namespaces/root/{MACHINE_CERTIFICATES}entity/alias"
+
+    async def encrypt(server):
+        return server.core.seal.barrier.encrypt(key, b"old")
+
+    snapshot = snapshot_of(tmp_path, {key: (old := history.run(files("sqlite"), encrypt))})
+    location = replace(history, batches=[history.entries | {key: bytes(60)}]).write("sqlite", tmp_path / "damaged")
+    assert history.repair(location, snapshot=snapshot, allow_older=False).results == {key: RepairResult.LOST}
     assert history.stored(location).get(key) != old
 
 
