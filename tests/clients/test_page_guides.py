@@ -216,6 +216,7 @@ def test_a_rotation_in_a_large_secret_is_followed_to_its_host(page, accessible, 
     page.click("Machines")
     page.wait_for_text("root@pi last seen")
     assert "restart" in page.text
+    client.sys.disable_secrets_engine("pki")  # The tests of this file share the server.
 
 
 def test_the_guide_and_the_cli_give_a_service_account_the_same_manifests(page, client, page_server, shell, tmp_path):
