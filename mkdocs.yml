@@ -103,7 +103,7 @@ nav:
       - identity.md
       - namespaces.md
       - Security model: security.md
-      - design.md
+      - development/design.md
       - raft.md
       - commit-latency.md
       - experiments.md
@@ -123,8 +123,8 @@ nav:
       - advisories.md
       - benchmarks.md
       - contributing.md
-      - maintaining.md
-      - internals.md
+      - development/maintaining.md
+      - development/internals.md
       - Appendices: []
   - Operations:
       - troubleshooting.md

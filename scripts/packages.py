@@ -1,4 +1,4 @@
-"""Write the kernel's reading list and the table of the server's areas into docs/internals.md."""
+"""Write the kernel's reading list and the table of the server's areas into docs/development/internals.md."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from collections.abc import Iterable
 from caveau.tests.kernel.declaration import COVERED, DECLARATION, KERNEL, ROOT, TRUSTED, files
 
 SERVER = ROOT / "server"
-PAGE = ROOT / "docs" / "internals.md"
+PAGE = ROOT / "docs" / "development" / "internals.md"
 
 
 def packages() -> list[str]:
@@ -65,7 +65,7 @@ def reading_list() -> str:
 
 
 def page() -> str:
-    """Return the text of docs/internals.md with its generated sections up to date."""
+    """Return the text of docs/development/internals.md with its generated sections up to date."""
     text = PAGE.read_text()
     for name, section in {"kernel": reading_list(), "packages": table()}.items():
         begin, end = f"<!-- begin {name} -->\n", f"<!-- end {name} -->\n"

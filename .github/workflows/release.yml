@@ -1,4 +1,4 @@
-# Publishes a tag: see docs/maintaining.md, "Releases". PyPI's trusted publisher names this file and the environment pypi.
+# Publishes a tag: see docs/development/maintaining.md, "Releases". PyPI's trusted publisher names this file and the environment pypi.
 #
 # The jobs that build have no credentials, and each job that publishes has only those for its destination.
 name: Release

@@ -1,4 +1,4 @@
-"""Runs a request to an unsealed server through the steps in docs/design.md ("The request pipeline").
+"""Runs a request to an unsealed server through the steps in docs/development/design.md ("The request pipeline").
 
 ``Pipeline`` has them in this order:
 

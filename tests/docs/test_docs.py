@@ -23,7 +23,7 @@ from caveau.tests.support.tools import needs_cel, require, require_for_script
 pytestmark = pytest.mark.heavy
 
 ROOT = Path(caveau.__file__).parent
-PAGES = sorted((ROOT / "docs").glob("*.md"))
+PAGES = sorted((ROOT / "docs").rglob("*.md"))
 DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
@@ -33,13 +33,17 @@ READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
 TEXTS = [*READMES, *(ROOT / f"{name}.md" for name in ("SECURITY", "CONTRIBUTING", "CHANGELOG")), *PAGES]
 
 
+def name_of(page):
+    return str(page.relative_to(ROOT).with_suffix("")).removeprefix("docs/")
+
+
 def page_parameter(page):
     marks = [pytest.mark.long] if page.stem in BUILDS else [needs_cel] if page.stem == "pki" else []
     if page.stem in NEED_OTHER_SERVERS:
         marks.append(pytest.mark.peer)
-    if page.stem in END_TO_END:
+    if name_of(page) in END_TO_END:
         marks.append(pytest.mark.end_to_end)
-    return pytest.param(page, marks=marks, id=page.stem)
+    return pytest.param(page, marks=marks, id=name_of(page))
 
 
 @pytest.mark.slow
@@ -76,7 +80,7 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
         pytest.fail("\n\n".join(problems), pytrace=False)
 
 
-@pytest.mark.parametrize("page", [ROOT / "README.md", *PAGES], ids=lambda page: page.stem)
+@pytest.mark.parametrize("page", [ROOT / "README.md", *PAGES], ids=name_of)
 def test_only_tested_commands_have_a_prompt(page):
     untested = re.sub(r"^```console\n.*?^```$", "", page.read_text(), flags=re.S | re.M)
     assert re.findall(r"^ *\$ .*", untested, re.M) == []
@@ -90,7 +94,7 @@ def anchors(page: Path) -> set[str]:
     }
 
 
-@pytest.mark.parametrize("text", TEXTS, ids=lambda text: text.stem)
+@pytest.mark.parametrize("text", TEXTS, ids=name_of)
 def test_links_resolve(text):
     for target, _, heading in re.findall(r"\]\(([^)#\s]*)(#([^)]+))?\)", text.read_text()):
         if "://" not in target:
@@ -123,7 +127,7 @@ SOURCE_DIRECTORIES = (
 )  # fmt: skip
 
 
-@pytest.mark.parametrize("text", TEXTS, ids=lambda text: text.stem)
+@pytest.mark.parametrize("text", TEXTS, ids=name_of)
 def test_files_that_are_named_exist(text):
     for name in re.findall(r"`([\w./-]+/[\w./-]*)`", text.read_text()):
         if (

@@ -13,7 +13,7 @@ import yaml
 from caveau.tests.support.kubernetes_schemas import validation_errors as problems
 from caveau.tests.support.kubernetes_schemas import versions
 
-PAGES = sorted((Path(caveau.__file__).parent / "docs").glob("*.md"))
+PAGES = sorted((Path(caveau.__file__).parent / "docs").rglob("*.md"))
 CUSTOM = yaml.safe_load((Path(__file__).parent / "custom_resources.yaml").read_text())
 CSI_OBJECT_FIELDS = [{"objectName!": "string", "secretPath!": "string", "secretKey": "string", "method": "string"}]
 

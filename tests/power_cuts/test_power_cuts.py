@@ -1,4 +1,4 @@
-"""Starts a real server on the files that a power cut could leave. See "Power cuts" in docs/maintaining.md."""
+"""Starts a real server on the files that a power cut could leave. See docs/development/maintaining.md."""
 
 import os
 import platform

@@ -1,4 +1,4 @@
-"""Runs the smoke test on each form of Caveau. See docs/maintaining.md, "The smoke test"."""
+"""Runs the smoke test on each form of Caveau. See docs/development/maintaining.md, "The smoke test"."""
 
 from __future__ import annotations
 

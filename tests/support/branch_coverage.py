@@ -103,7 +103,7 @@ def main() -> int:
     combined.combine()
     combined.save()
     if combined.report() < 100:
-        print("The kernel has branches that no test covers. See 'Branch coverage' in docs/maintaining.md.")
+        print("The kernel has branches that no test covers. See 'Branch coverage' in docs/development/maintaining.md.")
         return 1
     return 0
 
