@@ -330,7 +330,12 @@ KV = Group(
             "existing fields, use\n"
             '"caveau kv patch".\n\n'
             "    $ caveau kv put -mount=secret db/prod user=app password=-\n"
-            "    $ caveau kv put -generate=password secret/db/prod user=app",
+            "    $ caveau kv put -generate=password secret/db/prod user=app\n\n"
+            "On a terminal, put, patch and import warn if you have changed a value such as a database password. For\n"
+            "that, they read the previous version after the write, which is audited and counts against a token's use\n"
+            "limit. With max_versions=1, that version is gone, so there is no warning. On KV version 1, import does\n"
+            "not warn, and put reads before it writes, so a token with only one use fails. To send no extra request,\n"
+            'redirect the output, for example with "| cat".',
             summary="Write a secret",
             usage="[options] KEY [DATA]",
             arity=Arity(1, None, ">1"),
@@ -343,7 +348,10 @@ KV = Group(
             restore,
             "Restores a secret after 'kv metadata delete'. The server's keep_deleted_for setting\n"
             "determines how long a deleted secret is retained.\n\n"
-            "    $ caveau kv restore -mount=secret db/prod",
+            "    $ caveau kv restore -mount=secret db/prod\n\n"
+            "If several secrets have been deleted at one path, this restores the last of them. To get the one before\n"
+            'it, move the restored secret away with "caveau kv move", and restore again. Raft storage restores at\n'
+            'most 60 MiB of versions. For a larger secret, first destroy some versions with "caveau kv destroy".',
             summary="Restore a deleted secret",
             usage="[options] KEY",
             arity=ONE,

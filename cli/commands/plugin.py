@@ -166,7 +166,16 @@ PLUGIN = Group(
     "plugin",
     "Manages plugins: the secrets engines, auth methods and database plugins that the server can use. A "
     "plugin is\n"
-    "either built in, or an external binary that is registered in the plugin catalog.",
+    "either built in, or an external binary that is registered in the plugin catalog.\n\n"
+    "To pin all mounts of a plugin to one version, write a pin, and reload the plugin in all namespaces:\n\n"
+    "    $ caveau write sys/plugins/pins/auth/kerberos version=v0.17.1\n"
+    "    $ caveau plugin reload -type=auth -plugin=kerberos\n\n"
+    "If you register a plugin with the name of a built-in engine, new mounts use the plugin. Existing mounts keep\n"
+    "the built-in engine, which -plugin-version=v2.0.1+builtin.vault also selects. Mounts of the type kv always\n"
+    "use the built-in engine.\n\n"
+    "A database plugin overrides a built-in one only if it is registered with a version. If you deregister it, its\n"
+    "connections fail when they are next opened. To switch a connection to the built-in plugin, run:\n\n"
+    '    $ caveau write database/config/NAME plugin_version=""',
     (
         Command(
             "deregister",

@@ -77,8 +77,11 @@ _FLAGS = (
     Flag(
         "env-file",
         "strings",
-        "Also write the variables to this file, for Compose's env_file, and delete it on exit. With FILE=PATH, the "
-        "file gets only that secret. Any other existing file is never replaced. May be repeated.",
+        "Also write the variables to this file, for Compose's env_file, and delete it on exit. The file is not "
+        'encrypted, so exclude it from backups. It has Compose\'s quoting, which "docker run --env-file" and '
+        '"format: raw" do not read. Fields are skipped if such a file cannot have their names. With FILE=PATH, the '
+        "file gets only that secret, and the -env variables from it. Repeat the flag with the same FILE to combine "
+        "secrets. The command fails if FILE exists and it did not write that file.",
     ),
     Flag(
         "files",
@@ -92,7 +95,10 @@ _FLAGS = (
         "Signal to send instead of restarting the command when a secret changes, such as HUP. Use it with -files.",
     ),
     Flag(
-        "watch", "bool", "Continue after the command has exited successfully, and run it again when a secret changes."
+        "watch",
+        "bool",
+        "After the command has exited successfully, keep renewing leases, and run it again when a secret changes. If "
+        "it fails, exit with its status.",
     ),
     Flag("interval", "duration", "How often to check for changes. The default is 1m.", default=60 * SECOND),
     NO_OFFLINE_COPY,
