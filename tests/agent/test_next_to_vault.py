@@ -1,4 +1,4 @@
-"""Vault's agent and Caveau's get the same configurations, and differ only as ``docs/agent.md`` says.
+"""Vault's agent and Caveau's get the same configurations, and differ only as ``docs/details/agent.md`` says.
 
 Set ``CAVEAU_AGENT_RELEASE`` to a key of ``RELEASES`` to compare that release instead.
 """
@@ -166,7 +166,7 @@ def test_certificates_and_passwords(agents, caveau):
     found = differences(vault, ours)
     unintended = {key: pair for key, pair in found.items() if not any(covers(*key) for covers in INTENDED.values())}
     assert (faults, unintended) == ({}, {})
-    manual = (Path(__file__).parents[2] / "docs/agent.md").read_text()
+    manual = (Path(__file__).parents[2] / "docs/details/agent.md").read_text()
     for row, covers in INTENDED.items():
         assert f"| {row}" in manual
         assert any(covers(*key) for key in found), f"Vault's agent no longer differs: {row}"
