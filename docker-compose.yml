@@ -1,7 +1,7 @@
 # A single node with automatic initialization and auto-unseal: docker compose up -d
 # Log in as admin, for example at http://127.0.0.1:8200/, with the password that this command prints:
 #   docker compose exec caveau cat /run/caveau/admin.password
-# For notifications, set CAVEAU_NOTIFY_URLS in a file named .env: see docs/server.md, "Docker Compose".
+# For notifications, set CAVEAU_NOTIFY_URLS in a file named .env: see docs/docker.md, "Get notified of problems".
 #
 # Or a cluster of three nodes (docs/cluster.md): docker compose --profile cluster up -d node1 node2 node3
 # Initialize it once with "docker compose exec node1 caveau operator init". Then unseal each node with three key shares:
@@ -29,7 +29,7 @@ x-caveau: &caveau
     - no-new-privileges:true
   ulimits:
     core: 0
-    # On a host with swap, the server locks its memory. If Docker may not lift this limit, see docs/server.md, "Swap".
+    # On a host with swap, the server locks its memory. If Docker may not lift this limit, see docs/docker.md.
     memlock: ${CAVEAU_MEMLOCK:--1}
     nofile: 65536
   stop_grace_period: 30s

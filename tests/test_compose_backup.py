@@ -37,7 +37,7 @@ chown "${user:-0}:${group:-0}" "$@"
 
 
 def documented_commands() -> list[str]:
-    section = (ROOT / "docs/server.md").read_text().split("### Back up and restore with Docker Compose\n")[1]
+    section = (ROOT / "docs/docker.md").read_text().split("### Back up and restore with Docker Compose\n")[1]
     return re.findall(r"(?s)```sh\n(.*?)```", section.partition("\n#")[0])
 
 

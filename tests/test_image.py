@@ -120,10 +120,10 @@ def test_the_container_of_the_fixture_can_write_to_a_directory_of_root(running: 
     assert cluster_file.stat().st_uid == 0
 
 
-SERVER_DOCS = (ROOT / "docs" / "server.md").read_text()
+DOCKER_DOCS = (ROOT / "docs" / "docker.md").read_text()
 
 
-@pytest.mark.parametrize("text", re.findall(r"(?s)```yaml\n(services:.*?)```", SERVER_DOCS), ids=["server.md"])
+@pytest.mark.parametrize("text", re.findall(r"(?s)```yaml\n(services:.*?)```", DOCKER_DOCS), ids=["docker.md"])
 def test_the_documented_service_keeps_its_data(running: Composition) -> None:
     vault = running.services["vault"]
     running.until(lambda: vault.exec("vault", "status")[0] == 2)

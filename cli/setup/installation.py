@@ -84,7 +84,7 @@ def _warn_if_damaged_copy() -> None:
         try:
             origin = origin_executable(copy)
         except (OSError, ValueError, KeyError):
-            origin = "~/caveau/bin/caveau"
+            origin = "~/caveau-venv/bin/caveau"
         terminal.warn(f"The copy of Caveau in {copy} is damaged. To replace it, run: sudo {origin} setup")
 
 

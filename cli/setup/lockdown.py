@@ -105,7 +105,7 @@ def _reject_other_nodes(site: Site, nodes: list[str]) -> None:
         raise CommandError(
             f"These nodes have joined the server, and would receive the new keys: {', '.join(nodes)}\n"
             f"To remove them, run: {sudo}caveau operator raft recover {shlex.quote(str(site.data))}\n"
-            'If all of them are yours, start the server, and follow "Recover from leaked keys" in docs/seal.md.',
+            'If all of them are yours, start the server, and follow "Recover from leaked keys" in docs/theft.md.',
             1,
         )
 

@@ -262,7 +262,7 @@ class ServerConfig:
     """How long disabled mounts and deleted secrets can be [restored](kv.md#restore-a-deleted-secret). If unset,
     that is 30 days, or 0 on a dev server. With 0, a deletion is permanent."""
     storage_scrub_interval: float = directive(SECONDS, 86400.0, example='"7d"')
-    """Time between [background checks of the storage](backup-reference.md#background-scrub). 0 disables them."""
+    """Time between [background checks of the storage](details/repair.md#background-scrub). 0 disables them."""
     max_total_request_size: int = directive(POSITIVE_BYTES, 0, example='"256MiB"')
     """Maximum [combined size of requests and responses](limits.md#memory-limits) in memory, in bytes. 0
     means one eighth of the machine's or container's memory, up to 512 MiB."""
@@ -310,7 +310,7 @@ class ServerConfig:
     """Memory for the cache of decrypted entries, in units of 128 bytes. The default is 16 MiB (131072 units).
     Keys that do not exist take up to a sixteenth more."""
     worker_processes: int = directive(NATURAL, 0, example="1")
-    """Number of additional [worker processes](server.md#worker-processes) that handle requests."""
+    """Number of additional [worker processes](details/server.md#worker-processes) that handle requests."""
     raw_storage_endpoint: bool = directive(ANY_FLAG, False)
     """If true, enables `sys/raw`, which can read and write any entry behind the barrier for repairs. Always enabled in
     dev mode, and for `initialize` blocks."""
@@ -328,7 +328,8 @@ class ServerConfig:
     """File with 32 bytes in base64, which become the recovery key when the server
     [initializes itself](server.md#automatic-initialization). It is not read afterwards."""
     disable_mlock: bool = directive(ANY_FLAG, False)
-    """If true, the server does not [lock its memory](server.md#swap), and reports no problem about swap."""
+    """If true, the server does not [lock its memory](details/server.md#keys-can-be-written-to-swap), and reports no
+    problem about swap."""
     allow_audit_log_prefixing: bool = directive(ANY_FLAG, False)
     """If true, audit devices may use the `prefix` option."""
     unsafe_cross_namespace_identity: bool = directive(ANY_FLAG, False)

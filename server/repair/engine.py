@@ -11,7 +11,7 @@ exact, and an older cluster CA is not used.
 
 Index entries are then derived from their records (see ``links/``).
 
-See docs/repair.md for what this guarantees.
+See docs/details/repair.md for what this guarantees.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Damages a file of a server, and checks the guarantees of docs/repair.md. ``run.py`` prints the table.
+"""Damages a file of a server, and checks the guarantees of docs/details/repair.md. ``run.py`` prints the table.
 
 No wrong value is served, and the server runs again, automatically or after the one command that its error names. A
 cluster loses nothing, and neither does a Raft node that has the end of its log.

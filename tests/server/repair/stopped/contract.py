@@ -1,4 +1,4 @@
-"""Repairs the model's storage as the guide describes, and checks the guarantees of docs/repair.md."""
+"""Repairs the model's storage as the guide describes, and checks the guarantees of docs/details/repair.md."""
 
 import asyncio
 import base64

@@ -1,4 +1,4 @@
-"""Checks the guarantees in docs/repair.md against a model, without starting any process."""
+"""Checks the guarantees in docs/details/repair.md against a model, without starting any process."""
 
 import errno
 import os

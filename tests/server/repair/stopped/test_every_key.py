@@ -68,7 +68,7 @@ NOT_DAMAGED = {
     "sys/external-keys": "has settings without an index",
 }
 ONLY_TRACE = re.compile("/sys/lease/id/ssh/|/identity/former-login/")
-"""Without a copy of such a record, the one credential that it leads to stays valid: see docs/backup-reference.md."""
+"""Without a copy of such a record, the one credential that it leads to stays valid: see docs/details/repair.md."""
 _KIND = r"((?:sys/token|sys/lease|sys|identity)/[a-z-]+)"
 BANK = "bank/pin"
 GROUP = "identity/group/name/"
@@ -123,7 +123,7 @@ class Household:
         await self.write(GROUP + "minors", policies="no-bank")()
         for name in self.users:
             await self.reads_bank(name)
-        # A list of join codes that is newer than the snapshot can vanish unnoticed: see docs/backup-reference.md.
+        # A list of join codes that is newer than the snapshot can vanish unnoticed: see docs/details/repair.md.
         self.issuer = await User(server, "offboarded").add()
         await self.issuer.join_code()
 

@@ -1,4 +1,4 @@
-"""The contract in docs/repair.md holds for faults of the disk and of the operator.
+"""The contract in docs/details/repair.md holds for faults of the disk and of the operator.
 
 A running server cannot repair its files, so these tests check that it does not start on them.
 tests/corruption has unreadable blocks under real processes.
