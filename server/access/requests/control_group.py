@@ -54,7 +54,7 @@ class Approval:
     entity_id: str
     entity_name: str
     time: float
-    factors: tuple[str, ...]
+    factors: tuple[str, ...] = ()
     generation: str = later_field("", ignorable=True)
 
 
