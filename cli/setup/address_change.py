@@ -10,7 +10,8 @@ from urllib.parse import urlsplit
 from ..client import Client
 from ..errors import CommandError
 from ..flags import Flags
-from . import joined_machines, own_ca
+from ..invocation import Invocation
+from . import joined_machines, own_ca, plan
 from .endpoint import Endpoint, requested_name, selects_tls
 from .site import Site, load_config
 from .snapshot import SavedAddress
@@ -119,7 +120,7 @@ def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None
                 'set its tls_acme_ca_directory to "pki"',
                 1,
             )
-    elif new.uses_own_ca and (problem := own_ca.name_problem(site, new.host)):
+    elif new.uses_own_ca and not flags.get_bool("new-ca") and (problem := own_ca.name_problem(site, new.host)):
         raise CommandError(problem, 1)
     return AddressChange(old, new)
 
@@ -138,6 +139,25 @@ def _check_proxy(site: Site, listener: ListenerConfig) -> None:
             "set x_forwarded_for_authorized_addrs to that address, and x_forwarded_for_reject_not_present to false",
             1,
         )
+
+
+def plan_new_listener(
+    run: Invocation, site: Site, saved: SavedAddress | None, current: Endpoint
+) -> tuple[Endpoint, AddressChange | None]:
+    """Return the endpoint of a new configuration for existing data, and the change to store. Raises CommandError."""
+    if saved is None:
+        new = current.with_flags(run.flags, is_new=True)
+        return new, AddressChange(current, new)
+    change = plan_restore(saved, run.flags)
+    print(f"\nThe server runs at {change.new.describe()}.", flush=True)
+    if site.system and (files := change.new.certificate) and not run.flags.get_string("tls-key-file"):
+        # An administrator of the server chose this path, and need not be root on this machine.
+        print(f"The service gets a copy of the private key {files.tls_key_file}, which its data names.", flush=True)
+        if not plan.confirm(run):
+            raise CommandError("Nothing was changed. To continue without that key, add -private-ca.", 1)
+    if change.new.port != current.port:
+        plan.check_ports(site._replace(port=change.new.port))
+    return change.new, None if saved.is_stored and change.new == change.old else change
 
 
 def plan_restore(saved: SavedAddress, flags: Flags) -> AddressChange:

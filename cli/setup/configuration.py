@@ -8,7 +8,7 @@ import pwd
 import re
 import secrets
 import shutil
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from functools import reduce
 from ipaddress import ip_address, ip_network
 from pathlib import Path
@@ -114,12 +114,14 @@ def ensure_service_group() -> int:
         return pwd.getpwnam(SERVICE_USER).pw_gid
 
 
-def name_constraints(names: Iterable[str]) -> tuple[list[str], list[str]]:
-    """Return the CA's name constraints: the private domains and networks, plus those that cover ``names``.
+def name_constraints(
+    names: Iterable[str], domains: Sequence[str] = (), networks: Sequence[str] = ()
+) -> tuple[list[str], list[str]]:
+    """Return the CA's name constraints: the given or else the private ones, plus those that cover ``names``.
 
     With these constraints, a stolen CA key cannot be used to impersonate other websites to devices that trust the CA.
     """
-    domains, networks = list(_HOME_DOMAINS), list(_HOME_NETWORKS)
+    domains, networks = list(domains or _HOME_DOMAINS), list(networks or _HOME_NETWORKS)
     for name in names:
         try:
             address = ip_address(name)
@@ -196,6 +198,15 @@ def remove_certificate_names(site: Site, names: Iterable[str]) -> bool:
     if new != old:
         write_secret(site, site.config_file, new)
     return new != old
+
+
+def write_name_constraints(site: Site, domains: Sequence[str], networks: Sequence[str]) -> None:
+    """Record the constraints of a new CA, so that the CA after it has them too. Raises OSError."""
+    text = site.config_file.read_text()
+    for name, values in (("permitted_dns_domains", domains), ("permitted_ip_ranges", networks)):
+        if match := re.search(rf"(?m)^[ \t]*{name}\s*=\s*\[([^\]]*)\]", text):
+            text = text[: match.start(1)] + ", ".join(map(quote_hcl, values)) + text[match.end(1) :]
+    write_secret(site, site.config_file, text)
 
 
 def _address_directives(endpoint: Endpoint) -> dict[str, str]:

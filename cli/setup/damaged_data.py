@@ -29,6 +29,14 @@ def stop(runner: Service) -> bool:
     return was_running
 
 
+def stored_peers(site: Site) -> list[str]:
+    """Return the IDs of the other nodes of the cluster, without opening the data."""
+    from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
+
+    copy = UnsealCopy.load(site.data / UNSEAL_COPY)
+    return [node.id for node in copy.configuration.servers if node.id != copy.node_id] if copy else []
+
+
 def stop_if_damaged(site: Site, runner: Service, key: str = "") -> None:
     """Stop the server. Unless its data turns out to be damaged, start it again and raise CommandError.
 

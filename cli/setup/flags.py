@@ -35,6 +35,19 @@ FLAGS = (
         "machine's host names and IP addresses.",
     ),
     Flag(
+        "new-ca",
+        "bool",
+        "Delete every CA in the mount pki/, and create a new one for the same domains and networks. Use this if the "
+        "key of the CA has leaked, or with -new-name for a name in another domain. Devices must trust the new CA, and "
+        "hosts must join again.",
+    ),
+    Flag(
+        "new-config",
+        "bool",
+        "Write a new configuration file for the existing data, if the file is lost or damaged. The old file is kept "
+        "under another name. Your own edits are not carried over.",
+    ),
+    Flag(
         "new-name",
         "string",
         "Change the public address of an existing server to this host name or IP address. The server's own "

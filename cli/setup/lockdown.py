@@ -75,7 +75,7 @@ def perform(run: Invocation, site: Site, runner: Service) -> str:
     """Lock the server down, leave it stopped, and return the closing message."""
     try:
         damaged_data.stop(runner)
-        _reject_other_nodes(site, _stored_peers(site))  # without a quorum, the server would not even start
+        _reject_other_nodes(site, damaged_data.stored_peers(site))  # without a quorum, the server would not even start
         if not exists(_new_key(site)):
             configuration.write_secret(site, _new_key(site), secrets.token_hex(32))
         print("\nReplacing the keys ...", flush=True)
@@ -89,13 +89,6 @@ def perform(run: Invocation, site: Site, runner: Service) -> str:
         terminal.error("\nThe lockdown is NOT complete, and the server may be stopped. Run this command again.")
         raise
     return f"\nThe keys were replaced, and all tokens were revoked.\n{tasks}\n"
-
-
-def _stored_peers(site: Site) -> list[str]:
-    from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
-
-    copy = UnsealCopy.load(site.data / UNSEAL_COPY)
-    return [node.id for node in copy.configuration.servers if node.id != copy.node_id] if copy else []
 
 
 def _reject_other_nodes(site: Site, nodes: list[str]) -> None:

@@ -61,5 +61,5 @@ def name_problem(site: Site, name: str) -> str:
     domains = [subtree.value for subtree in constraints.permitted_subtrees or () if type(subtree) is x509.DNSName]
     return (
         f"The name constraints of the server's CA do not permit {name}: use -new-name with a name in one of these "
-        f"domains: {', '.join(domains)}. For another domain, use -tls-cert-file or -proxy."
+        f"domains: {', '.join(domains)}. For another domain, use -tls-cert-file or -proxy, or add -new-ca."
     )

@@ -9,14 +9,25 @@ from pathlib import Path
 from ... import __version__
 from ...common.host.paths import exists
 from ...storage.unfinished_restore import has_data
+from .. import terminal
 from ..client import ClientError
 from ..errors import CommandError
+from ..invocation import Invocation
 from . import configuration, installation
 from .endpoint import Endpoint
 from .local_server import LocalServer
 from .newer_snapshots import describe_newer
 from .service import ChildProcessService, Service, SystemdService, select_service
 from .site import Site, is_port_in_use
+
+
+def confirm(run: Invocation) -> bool:
+    """Ask the user to confirm the plan, unless ``-yes`` is set. Raises CommandError if stdin is not a terminal."""
+    if run.flags.get_bool("yes"):
+        return True
+    if not sys.stdin.isatty():
+        raise CommandError("Cannot prompt for confirmation, because standard input is not a terminal: use -yes", 1)
+    return terminal.confirm("\nContinue?")
 
 
 def check_preconditions(site: Site) -> None:
@@ -28,13 +39,13 @@ def check_preconditions(site: Site) -> None:
     if exists(site.config_file):
         raise CommandError(
             f"{site.config_file} belongs to a server that was set up manually: continue to manage it "
-            "manually, or move the file elsewhere",
+            "manually, or move the file elsewhere. If caveau setup wrote the file and it is damaged, use -new-config",
             1,
         )
     if has_data(site.data):
         raise CommandError(
             f"{site.data} contains server data, but its configuration {site.config_file} is missing: "
-            "restore the configuration and its key, or move the data elsewhere",
+            "restore the configuration and its key, write a new one with -new-config, or move the data elsewhere",
             1,
         )
     if isinstance(service := select_service(site), SystemdService):

@@ -65,7 +65,7 @@ def inspect(site: Site, snapshot: Path, key: str, *, allow_incomplete: bool) -> 
                 advice = "" if key else f"\nFor another key, stop the server, and move aside that file and {site.data}."
                 raise CommandError(f"{snapshot} cannot be decrypted with {name}: {error}{advice}", 1) from None
             view = IntactView(Store(reader.state, reader.barrier))
-            return incomplete_reason(reader.meta), await _read_address(view, site.port)
+            return incomplete_reason(reader.meta), await read_address(view, site.port)
 
     try:
         incomplete, address = asyncio.run(read())
@@ -280,7 +280,7 @@ async def _write_store(site: Site, storage: StorageConfig, snapshot: Path, seal:
     return is_scheduled
 
 
-async def _read_address(view: ReadView, port: int) -> SavedAddress | None:
+async def read_address(view: ReadView, port: int) -> SavedAddress | None:
     """Return the stored address. Without one, infer it from the passkey origin or the server's latest certificate."""
     from ...server.config.public_address import ADDRESS_KEY, PublicAddress
     from ...server.identity.store.passkey_records import CONFIG_NAME, PasskeyStore

@@ -2,10 +2,8 @@
 
 import json
 import re
-import shlex
 import shutil
 import subprocess
-from pathlib import Path
 
 import pytest
 from caveau.server.cluster.proof import parse_token
@@ -13,7 +11,6 @@ from caveau.tests.cli.setup import test_recovery
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import until
-from cryptography import x509
 
 home = test_recovery.home
 pytestmark = [pytest.mark.heavy, pytest.mark.long]
@@ -68,24 +65,6 @@ def test_a_node_that_has_joined_must_be_removed_first(home):
     with home.serving():
         answer = home.caveau("write", "sys/storage/raft/bootstrap/answer", f"token={parse_token(token)[0]}")
     assert "join token is invalid" in answer.stderr
-
-
-def test_the_guide_replaces_the_ca_and_keeps_its_name_constraints(home):
-    page = (Path(__file__).parents[3] / "docs/theft.md").read_text()
-    recipe = re.search(r"(?s)## Replace a leaked CA.*?```sh\n(.*?)sudo systemctl", page)[1]
-    recipe = recipe.replace("sudo ", "").replace("/etc/", "~/.config/")
-    file = Path(home.environment["VAULT_CACERT"])
-    old = x509.load_pem_x509_certificate(file.read_bytes())
-    with home.serving():
-        home.log_in()
-        script = recipe.replace("caveau ", f"{shlex.join(home.program)} ")
-        subprocess.run(["sh", "-ec", script], env=home.environment, cwd=home.path, check=True)
-    assert home.setup().returncode == 0
-    new = x509.load_pem_x509_certificate(file.read_bytes())
-    assert new.public_key() != old.public_key()
-    assert old.extensions.get_extension_for_class(x509.NameConstraints) in new.extensions
-    with home.serving():
-        assert home.caveau("token", "lookup").returncode == 0
 
 
 def write(home, path, **data):

@@ -12,6 +12,7 @@ from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ConfigError
 from caveau.server.config.init_requests import InitRequest
 from caveau.server.process.certificates.authorities import renew_root_if_due, report_expiry
+from caveau.server.process.certificates.setup_ca import REPLACEMENT_UNIT
 from caveau.tests.server.harness import Server
 from caveau.tests.server.process.certificates.test_renewer import DAY, generate_root, with_renewer
 from caveau.tests.server.process.certificates.test_renewer import server as server
@@ -164,6 +165,7 @@ async def test_unusable_certificate_files_are_reported(server, tmp_path):
 @pytest.mark.parametrize(("configured", "generated", "delay", "is_renewed"), [
     pytest.param(SETUP, SETUP, 9 * DAY, True, id="setup, with another version history"),
     pytest.param(OTHER_NAMES, SETUP, 0, True, id="setup, restored on another machine"),
+    pytest.param(OTHER_NAMES, SETUP | {"common_name": "New", "ou": REPLACEMENT_UNIT}, 600, True, id="setup -new-ca"),
     pytest.param(None, SETUP, 0, False, id="installed manually"),
     pytest.param(SETUP, OTHER_NAMES, 600, False, id="replaced for another domain"),
     pytest.param(FIRST_SETUP, FIRST_SETUP, 600, False, id="replaced under the same name"),
