@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-RELEASE = "0.10.0"
+RELEASE = "0.11.0"
 
 
 def version() -> str:

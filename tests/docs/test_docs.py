@@ -8,6 +8,7 @@ from __future__ import annotations
 import ast
 import os
 import re
+import subprocess
 from functools import cache
 from pathlib import Path
 
@@ -30,7 +31,7 @@ BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
 NEED_OTHER_SERVERS = ("databases", "ldap", "leases", "leaving", "moving", "postgresql-cluster", "rabbitmq", "storage")
 END_TO_END = ("README", "agent", "audit", "cluster", "kv", "oidc", "pki", "seal", "server", "services", "transit")
 READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
-TEXTS = [*READMES, *(ROOT / f"{name}.md" for name in ("SECURITY", "CONTRIBUTING", "CHANGELOG")), *PAGES]
+TEXTS = [*READMES, *(ROOT / f"{name}.md" for name in ("SECURITY", "CONTRIBUTING", "CHANGELOG", "RELEASING")), *PAGES]
 
 
 def name_of(page):
@@ -110,6 +111,27 @@ def test_a_page_that_a_released_version_names_exists(name):
     assert (ROOT / "docs" / f"{name}.md").exists()
 
 
+def test_the_pages_and_headings_that_the_product_names_exist():
+    require("git")
+    command = ["git", "grep", "-l", "docs/", "--", ":!*.md", ":!tests", ":!server/http/ui/static"]
+    reference = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:(?:, | \()"([A-Z][^"]+)")?')
+    missing = []
+    for name in subprocess.check_output(command, cwd=ROOT, text=True).split():
+        for before, page, after in reference.findall((ROOT / name).read_text()):
+            heading = re.escape(before or after) or ".*"
+            if not ((ROOT / page).exists() and re.search(rf"(?m)^#+ {heading}$", (ROOT / page).read_text())):
+                missing.append((name, page, before or after))
+    assert missing == []
+
+
+def test_the_contents_and_the_site_list_every_page_in_the_same_order():
+    navigation = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
+    listed = dict.fromkeys(re.findall(r"\]\(([\w/-]+\.md)\)", (ROOT / "docs/README.md").read_text().partition("\n## ")[2]))
+    pages = {str(page.relative_to(ROOT / "docs")) for page in PAGES} - {"README.md", "design.md"}
+    assert [page for page in re.findall(r"[\w/-]+\.md", navigation) if page in pages] == [*listed]
+    assert {*listed} == pages
+
+
 def test_the_changelog_has_the_commit_of_each_release():
     commits = re.findall(r"^## .* commit (\w+)\)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
     assert commits[::-1] == [*RELEASES][1:]
@@ -117,8 +139,10 @@ def test_the_changelog_has_the_commit_of_each_release():
 
 def test_only_the_pages_on_upgrades_mention_earlier_releases():
     mention = re.compile(r"\b(earlier|older|previous)\s+(releases?|versions?\s+of\s+Caveau)\b", re.I)
-    pages = {page.name for page in (ROOT / "README.md", *PAGES) if mention.search(page.read_text())}
-    assert pages == {"upgrading.md", "maintaining.md"}
+    version = re.compile(r"\b(before|since|until|release|Caveau|in)\s+0\.\d+\.0\b", re.I)
+    texts = {name_of(page): page.read_text() for page in (ROOT / "README.md", *PAGES)}
+    pages = {name for name, text in texts.items() if mention.search(text) or version.search(text)}
+    assert pages == {"upgrading", "development/maintaining"}
 
 
 SOURCE_DIRECTORIES = (
