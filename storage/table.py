@@ -6,7 +6,7 @@ import asyncio
 import errno
 import sqlite3
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from itertools import chain, pairwise
 from pathlib import Path
 from threading import Lock
@@ -43,6 +43,7 @@ _RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
 _KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND (? OR typeof(k) = 'text') ORDER BY k LIMIT ?"
 _BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
 _FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
+_OUT_OF_ORDER = "its keys are out of order"
 _MAX_KEY = b""  # SQLite sorts every blob after every text
 _NAMES_PER_YIELD = 500  # names listed before yielding to other tasks
 
@@ -138,7 +139,7 @@ class Table:
     def _check_order(self, keys: Sequence[str]) -> None:
         """Raise DamagedFile unless ``keys`` are sorted. Damage to a row's header can also change the type of a key."""
         if not all(type(key) is str for key in keys) or any(low > high for low, high in pairwise(keys)):
-            raise damaged_file(self.path, "its keys are out of order")
+            raise damaged_file(self.path, _OUT_OF_ORDER)
 
     def get_in_thread(self, key: str) -> bytes | None:
         """Return the value at ``key``, whatever its size. Call this in a worker thread. Raises StoreError on failure.
@@ -204,30 +205,34 @@ class Table:
         return keys[:limit]
 
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
-        """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit."""
+        """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit.
+
+        Raises DamagedFile if the keys that it passes are out of order, as ``keys`` does.
+        """
         low, high = key_range(prefix, after)
         names: list[str] = []
         since_yield = 0
         while True:
+            self.neighbors(previous := low)
             try:
-                rows = self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))
-                for (key,) in rows:
-                    name = child_name(prefix, key)
-                    if since_yield == _NAMES_PER_YIELD or (names and name == names[-1]):
-                        break  # skip the other keys of a folder
-                    names.append(name)
-                    if len(names) == limit:
-                        break
-                    low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
-                    since_yield += 1
-                else:
-                    return names
-                rows.close()  # an open cursor would keep its snapshot
+                with closing(self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))) as rows:
+                    for (key,) in rows:
+                        if type(key) is not str or key < previous:
+                            raise damaged_file(self.path, _OUT_OF_ORDER)
+                        if limit and len(names) == limit:
+                            return names
+                        name, previous = child_name(prefix, key), key
+                        if since_yield == _NAMES_PER_YIELD or (names and name == names[-1]):
+                            break  # skip the other keys of a folder
+                        names.append(name)
+                        low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
+                        since_yield += 1
+                    else:
+                        self.neighbors(previous + "\0")
+                        return names
             except sqlite3.Error as error:
                 raise sqlite_store_error(self.path, error) from error
-            if len(names) == limit:
-                return names
-            if since_yield == _NAMES_PER_YIELD:
+            if since_yield == _NAMES_PER_YIELD:  # The cursor is closed, because it would keep its snapshot.
                 since_yield = 0
                 await asyncio.sleep(0)
 
