@@ -213,7 +213,8 @@ class Table:
         names: list[str] = []
         since_yield = 0
         while True:
-            self.neighbors(previous := low)
+            start = previous = low
+            self.neighbors(start)
             try:
                 with closing(self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))) as rows:
                     for (key,) in rows:
@@ -228,7 +229,8 @@ class Table:
                         low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
                         since_yield += 1
                     else:
-                        self.neighbors(previous + "\0")
+                        if previous is not start:
+                            self.neighbors(previous + "\0")
                         return names
             except sqlite3.Error as error:
                 raise sqlite_store_error(self.path, error) from error
