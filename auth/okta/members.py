@@ -28,5 +28,10 @@ class Members(members.Members):
 
     @update("users/{name:some}")
     async def write_user(self, req: Request, p: members.UserParams) -> None:
-        """Set the policies and groups of a user. The user need not exist yet."""
+        """Set the policies and groups of a user. The user need not exist yet.
+
+        Okta also accepts a short name, such as ann for ann@example.net. That login gets the policies of users/ann, or
+        those of users/ann@example.net if users/ann does not exist. The short name is denied while the full name is
+        locked out. Failed logins are counted separately for each of the two names.
+        """
         await self.store_member(req, "user", p, groups=sorted(set(p.groups)), name=p.name)

@@ -63,6 +63,62 @@ def _device_output(device: dict[str, Any]) -> dict[str, Any]:
     return {key: values.sort_keys(device.get(key)) for key in keys}
 
 
+_ENABLE_HELP = """\
+Enables an audit device of the type file, socket, syslog or http.
+
+    $ caveau audit enable file file_path=/var/log/caveau/audit.log
+
+Options of every type, with their defaults:
+
+    format=json                 jsonx writes XML, which the http device and "audit report" do not support.
+    log_raw=false               Hash nothing. The log is then as sensitive as the secrets.
+    hmac_accessor=true          Hash token accessors.
+    elide_list_responses=false  Log only the number of listed names.
+    prefix                      Text before each entry. Requires allow_audit_log_prefixing in the configuration.
+    filter                      Log only matching entries. A request that no device's filter matches is served
+                                without a record.
+    exclude                     Fields to omit: [{"condition": "...", "fields": ["/response/data"]}].
+                                An array item becomes null.
+
+Options of a file device:
+
+    file_path                   Required. The log file, stdout, or discard to drop all entries.
+    mode=0600                   Permissions of the file. 0000 leaves the existing permissions unchanged.
+    rotate_bytes=0              Rotate the file before it exceeds this size. 0 means never.
+    rotate_duration=0           Rotate the file after this duration, such as 24h. 0 means never.
+    rotate_max_files=0          Number of rotated files to keep. 0 keeps all.
+
+Options of a socket device:
+
+    address                     Required. HOST:PORT, or the path of a Unix socket.
+    socket_type=tcp             tcp, udp or unix.
+    write_timeout=2s            Timeout for connecting and for writing. It is capped at 3 seconds.
+    message_bytes               Maximum size of a UDP datagram.
+
+Options of a syslog device:
+
+    facility=AUTH               Syslog facility.
+    tag=vault                   Program name that precedes each entry.
+    address                     Socket of the syslog daemon. The default is /dev/log or the system's equivalent.
+    message_bytes               Maximum size of a message.
+
+Options of an http device:
+
+    uri                         Required. URL to which batches of entries are posted.
+    headers                     Request headers as JSON: {"Authorization": "Splunk TOKEN"}. Anyone who can read
+                                sys/audit can see them.
+    body=json                   json for one entry per line, splunk for the HTTP Event Collector, or elasticsearch
+                                for the _bulk API.
+    batch_bytes=1048576         Maximum size of a batch.
+    timeout=2s                  Timeout for one attempt. It is capped at 3 seconds.
+    tls_ca_file                 PEM file with the CAs to trust instead of the system's CAs.
+
+An entry that exceeds message_bytes or a datagram (64 KiB over UDP, about 200 KiB for local syslog) is split. Each part
+starts with its number and the entry's SHA-256:
+
+    part 1/2 of 5d41...: {"time":"2026-03-01T12:00:00Z","type":"request",...
+    part 2/2 of 5d41...: ..."mount_class":"secret"}}"""
+
 AUDIT = Group(
     "audit",
     "Manages audit devices and analyzes audit logs. An audit device logs every request and response.",
@@ -78,7 +134,7 @@ AUDIT = Group(
         Command(
             "enable",
             enable,
-            "Enables an audit device.\n\n    $ caveau audit enable file file_path=/var/log/caveau/audit.log",
+            _ENABLE_HELP,
             summary="Enable an audit device",
             usage="[options] TYPE [CONFIG K=V...]",
             arity=None,

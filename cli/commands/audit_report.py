@@ -157,6 +157,10 @@ REPORT = Command(
     "history.\n\n    $ caveau audit report /var/log/caveau/audit*.log\n\n"
     "With -path, the command lists who has read a secret, most recent first:\n\n"
     "    $ caveau audit report -path=secret/data/db /var/log/caveau/audit.log\n\n"
+    "Identity is the token's display name, followed by its AppRole, or by its policies if it has no entity.\n"
+    "-format=json adds the entity_id. A child token counts for its user's login, and a wrapped response for the\n"
+    "client that requested it. Tokens without an entity share a row unless their display names, policies or\n"
+    "addresses differ. The check-out of an LDAP account counts as a read of its library, such as ldap/library/ops.\n\n"
     'The log files may be compressed with gzip, bzip2 or xz. Use "-" to read from standard input.',
     summary="Report anomalies in an audit log, or list who read a secret",
     usage="[options] FILE...",

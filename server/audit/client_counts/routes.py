@@ -118,7 +118,10 @@ class ClientCountingRoutes(RouteGroup):
 
     @read("internal/counters/activity/export", sudo=True, in_namespaces=True)
     async def export_clients(self, req: CoreRequest, p: ExportParams) -> Response | None:
-        """Export all clients of a period, with the time at which each was first seen."""
+        """Export all clients of a period, with the time at which each was first seen.
+
+        A child namespace is included only if you may use the same endpoint there.
+        """
         if p.format not in _FORMATS:
             raise InvalidRequest(f"invalid format: use one of {', '.join(_FORMATS)}")
         end = self.clock.time() if p.end_time is None else p.end_time

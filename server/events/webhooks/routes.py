@@ -53,7 +53,15 @@ class WebhookRoutes(RouteGroup):
 
     @read("events/webhooks/{name}", in_namespaces=True, not_in_vault=True)
     async def read_webhook(self, req: CoreRequest, p: WebhookName) -> Response:
-        """Read a webhook's settings (without its secret), its owner and its delivery status."""
+        """Read a webhook's settings (without its secret), its owner and its delivery status.
+
+        Pending events survive a restart, and writing the webhook again retries them immediately. They are dropped if
+        the URL changes, or if the settings or the owner's permissions no longer cover them.
+
+        lost counts the events that failed for a day, or occurred while 10,000 were pending, since this node became
+        active. It omits events that the owner may not see, unless they were dropped before that check because 10,000
+        others were waiting for it.
+        """
         delivery = self.webhooks().delivery(req.namespace, p.name)
         webhook = delivery.webhook
         data = {**webhook.wire(), **delivery.describe(), "owner": await self.owners.describe(req.namespace, webhook)}
@@ -69,8 +77,8 @@ class WebhookRoutes(RouteGroup):
         """Create or update a webhook. Omitted settings keep their values.
 
         A webhook receives the events that its owner may currently see, even after the owner's token has ended.
-        The owner is the user who created it or who last set take_over. Other users need sudo to change anything but
-        whether it is enabled.
+        The owner is the user who created it or who last set take_over. Anyone with update may take it over, enable
+        it or disable it. Other changes need sudo, or a token with the owner's entity and policies, and keep the owner.
         """
         webhooks, namespace, old = self.webhooks(), req.namespace, req.existing
         if old is None and len(p.name) > _MAX_NAME_LENGTH:

@@ -33,6 +33,9 @@ class MfaRoutes(RouteGroup):
         """Validate the MFA credentials of a pending login, and return its token.
 
         After a failure, you can retry with the same request ID for five minutes.
+
+        If a passkey can satisfy the login, the login's mfa_requirement.passkey has the enforcements in constraints, and
+        the options for navigator.credentials.get. Send the result as "mfa_payload": {"passkey": [RESULT]}.
         """
         if not p.mfa_request_id:
             raise InvalidRequest("missing request ID")

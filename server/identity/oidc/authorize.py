@@ -49,7 +49,11 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     @read("oidc/provider/{name}/authorize", writes=True, login_listener=True)
     @update("oidc/provider/{name}/authorize", login_listener=True)
     async def authorize_oidc(self, req: CoreRequest, p: AuthorizeParams) -> Response:
-        """Issue an authorization code, which the application can exchange for the caller's ID token."""
+        """Issue an authorization code, which the application can exchange for the caller's ID token.
+
+        An optional parameter that asks for nothing, such as claims=undefined, is ignored. The response names the
+        issuer in iss.
+        """
         issuer = await self._issuer_parameter(req, p)
         try:
             provider, client = await self._validate_request(req, p)

@@ -39,7 +39,10 @@ CONFIDENTIAL, PUBLIC = "confidential", "public"
 
 
 class ClientParams(Name, fields_of=Client):
-    icon: Annotated[str, Field("Icon on users' dashboards: a PNG image in base64, of up to 64 KiB.")] = ""
+    icon: Annotated[str, Field(
+        "Icon on users' dashboards: a PNG image in base64, of up to 64 KiB and 512 by 512 pixels. Any other icon is "
+        "ignored with a warning.",
+    )] = ""  # fmt: skip
 
 
 class ClientRoutes(KeyRoutes):

@@ -28,7 +28,9 @@ _MAX_QUERY_LENGTH: Final = 4096
 
 class RedirectParams(Name):
     client_id: Annotated[str, Field("ID of the client.")] = ""
-    post_logout_redirect_uri: Annotated[str, Field("Where to redirect the user after the logout.")] = ""
+    post_logout_redirect_uri: Annotated[
+        str, Field("Where to redirect the user after the logout: one of the client's post_logout_redirect_uris.")
+    ] = ""
 
 
 class LogoutParams(RedirectParams):
@@ -48,7 +50,12 @@ class LogoutRoutes(ProviderRoutes):
     @read("oidc/provider/{name}/logout", auth=False, writes=True, not_in_vault=True, login_listener=True)
     @update("oidc/provider/{name}/logout", auth=False, not_in_vault=True, login_listener=True)
     async def start_oidc_logout(self, req: CoreRequest, p: LogoutParams) -> Response:
-        """Revoke the client's refresh tokens from the session in id_token_hint, and redirect to the web UI."""
+        """Revoke the client's refresh tokens from the session in id_token_hint, and redirect to the web UI.
+
+        The UI asks for confirmation unless the hint's sid is that of the browser's session. A hint is accepted for
+        100 rotations after its key was last published. Without a hint, client_id identifies the client. With an
+        invalid hint or URI, the user can log out but is not redirected.
+        """
         provider = existing(await self.oidc.providers.get(req.storage, p.name))
         query = {"client_id": p.client_id, "post_logout_redirect_uri": p.post_logout_redirect_uri, "state": p.state}
         if p.id_token_hint:

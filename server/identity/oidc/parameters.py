@@ -38,7 +38,9 @@ is not for parameters that tie the response to its request, such as ``state``: a
 class AuthorizeParams(Name):
     client_id: Annotated[str, Field("ID of the client.")] = ""
     scope: Annotated[str, Field("Scopes, separated by spaces; must include openid.", REPEATABLE)] = ""
-    redirect_uri: Annotated[str, Field("Where to redirect the user.")] = ""
+    redirect_uri: Annotated[
+        str, Field("Where to redirect the user. It must match a registered URI, except for the port of a loopback URI.")
+    ] = ""
     response_type: Annotated[str, Field("The type of response; must be code.")] = ""
     response_mode: Annotated[
         str, Field("How the web UI passes the response to the client: query, fragment or form_post.", REPEATABLE)
@@ -62,9 +64,11 @@ class AuthorizeParams(Name):
     ui_locales: Annotated[str, Field("Preferred languages of the login page, which is in English.", REPEATABLE)] = ""
     claims_locales: Annotated[str, Field("Preferred languages of the claims, which have only one.", REPEATABLE)] = ""
     acr_values: Annotated[str, Field("Preferred authentication classes. ID tokens have no acr claim.", REPEATABLE)] = ""
-    prompt: Annotated[
-        str, Field("Required interactions, separated by spaces: login, consent or select_account. Or none.", REPEATABLE)
-    ] = ""
+    prompt: Annotated[str, Field(
+        "Required interactions, separated by spaces. With login, the user must log in again. With consent or "
+        "select_account, the user sees the account and the scopes, and can continue, use another account, or cancel. "
+        "With none, the client receives the error login_required if the user would have to log in.", REPEATABLE,
+    )] = ""  # fmt: skip
     id_token_hint: Annotated[str, Field("An ID token of the user who must be logged in.", sensitive=True)] = ""
     login_challenge: Annotated[str, Field(
         "With prompt=login or max_age: the result of sending the same request to authorize/check before the user "

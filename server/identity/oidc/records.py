@@ -99,7 +99,9 @@ class Client(Settings):
 
     client_id: Annotated[str, Field(
         "ID of the client: up to 128 letters, digits, dots, hyphens and underscores, and not a UUID. Defaults to a "
-        "random ID. It cannot be changed later.",
+        "random ID. It cannot be changed later. If a key, provider or role already names the ID, you need update on "
+        "that object. A client with the ID of a deleted one gets a new secret, and the old codes and tokens stay "
+        "invalid.",
     )] = ""  # fmt: skip
     client_secret: str = field(default="", repr=False)  # empty for a public client
     key: Annotated[str, Field("Name of the key that signs the tokens. It cannot be changed later.")] = "default"
@@ -143,9 +145,10 @@ class Client(Settings):
     post_logout_redirect_uris: Annotated[
         tuple[str, ...], Field("URIs to which the client may have users redirected after a logout.")
     ] = later_field((), ignorable=True)
-    display_name: Annotated[
-        str, Field("Name that users see on their dashboard and on the login page. Defaults to the client's name.")
-    ] = later_field("", ignorable=True)
+    display_name: Annotated[str, Field(
+        "Name that users see on their dashboard and on the login page. Defaults to the client's name. A name of more "
+        "than 64 characters is ignored with a warning.",
+    )] = later_field("", ignorable=True)  # fmt: skip
     # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
     # A protected application gets a new one with each new address.
     instance: str = later_field("", ignorable=True)

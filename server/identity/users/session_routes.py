@@ -85,6 +85,10 @@ class SessionRoutes(RouteGroup):
 
         The caller must also be allowed to use auth/token/revoke-accessor. Unless that applies to any accessor, batch
         tokens stay valid, and the response has batch_tokens_kept=true if the entity may have any.
+
+        revoked_sessions counts each login once, together with its child tokens. It includes logins to protected
+        applications, but not batch tokens. Only 10,000 tokens are examined for the count, and a warning says if the
+        entity has more.
         """
         return await self._revoke(req, p, await self.identity.entity(req, p.id))
 
