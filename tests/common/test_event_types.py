@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 
 
 def test_the_manual_lists_exactly_these_types():
-    table = (ROOT / "docs/events.md").read_text().partition("| Prefix | Names |")[2].partition("\n\n")[0]
+    table = (ROOT / "docs/event-types.md").read_text().partition("| Prefix | Names |")[2].partition("\n\n")[0]
     documented = set()
     for prefixes, names in re.findall(r"^\| (.*?) \| (.*) \|$", table, re.MULTILINE):
         for prefix in re.findall("`(.*?)`", prefixes):

@@ -220,7 +220,7 @@ def test_credential_tables_are_up_to_date():
     def names(*groups):
         return ", ".join(event.value[0] for event in Event if any(event in group for group in groups)) or "Nothing"
 
-    page = ROOT / "docs" / "credentials.md"
+    page = ROOT / "docs" / "details" / "revocation.md"
     lines = (
         f"| {kind.name} | {kind.obtained_by} | {names(kind.revoked_by, kind.invalid_after)} "
         f"| {names(kind.suspended_by)} |\n"

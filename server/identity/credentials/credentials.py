@@ -1,7 +1,7 @@
 """The table of credentials: who can obtain each kind, and which events revoke it.
 
 Code that changes a user's access reports an ``Event`` to ``CredentialRevoker``, and never selects credentials itself.
-The tables in docs/credentials.md are generated from ``Event`` and ``KINDS``.
+The tables in docs/details/revocation.md are generated from ``Event`` and ``KINDS``.
 """
 
 # ruff: noqa: SLF001 - the table names private methods of a class in this module
@@ -82,7 +82,7 @@ class Event(Enum):
     DISABLED = "Disable", "The entity is disabled."
     MERGED = "Merge", "The entity is merged into another entity."
     DELETED = "Delete entity", "The entity is deleted through the identity API."
-    OFFBOARDED = "Offboard", "`caveau user offboard`, or **Offboard**"
+    OFFBOARDED = "Offboard", "`caveau user offboard`, or **Delete** on the user's page"
     REPAIRED = "Repair", "`caveau operator repair -revoke-tokens` or `operator lockdown`, which apply to all users"
 
 
