@@ -103,7 +103,7 @@ def test_all_usual_commands_start_a_server(running: Composition) -> None:
             assert service.exec("vault", "token", "lookup", f"-address={address}")[0] == 0
 
 
-FIXTURE_ENTRYPOINT = re.findall(r"docker run .*--entrypoint=(\S+)", (ROOT / "docs" / "testing.md").read_text())
+FIXTURE_ENTRYPOINT = re.findall(r"docker run .*--entrypoint=(\S+)", (ROOT / "docs/details/testing.md").read_text())
 FIXTURE_SERVICE = f"""
 services:
   fixture:

@@ -58,7 +58,8 @@ seal:
   # Let the chart create this Secret, as NAME-keys. If null, a new installation does so if it also creates the
   # certificate or has setup.enabled, and an upgrade changes nothing.
   generate: null
-  # The ID under which the data refers to the key; "chart" if empty. Change it only to replace the key: see docs/helm.md.
+  # The ID under which the data refers to the key; "chart" if empty. Change it only to replace the key: see
+  # docs/helm-recovery.md.
   keyId: ""
   # While you replace the key: the Secret and the keyId of the old one.
   previousSecretName: ""
@@ -99,7 +100,7 @@ ingress:
   # nginx.ingress.kubernetes.io/backend-protocol: HTTPS
   annotations: {}
 
-# Store the data in an existing PostgreSQL database instead of on a volume for each node: see docs/helm.md.
+# Store the data in an existing PostgreSQL database instead of on a volume for each node: see docs/details/helm.md.
 postgresql:
   # A Secret with the database's connection URL, including the password. If empty, the nodes use Raft storage.
   secretName: ""
@@ -139,8 +140,8 @@ affinity: {}
 priorityClassName: ""
 terminationGracePeriodSeconds: 30
 
-# Values of the official Vault chart. They have the same meaning here, with the exceptions listed in docs/helm.md. If
-# one is null or empty, its counterpart above applies.
+# Values of the official Vault chart. They have the same meaning here, with the exceptions listed in
+# docs/details/helm.md. If one is null or empty, its counterpart above applies.
 
 global:
   enabled: true

@@ -13,7 +13,8 @@ import yaml
 from caveau.tests.support.kubernetes_schemas import validation_errors as problems
 from caveau.tests.support.kubernetes_schemas import versions
 
-PAGES = sorted((Path(caveau.__file__).parent / "docs").rglob("*.md"))
+DOCS = Path(caveau.__file__).parent / "docs"
+PAGES = sorted(DOCS.rglob("*.md"))
 CUSTOM = yaml.safe_load((Path(__file__).parent / "custom_resources.yaml").read_text())
 CSI_OBJECT_FIELDS = [{"objectName!": "string", "secretPath!": "string", "secretKey": "string", "method": "string"}]
 
@@ -65,7 +66,7 @@ def test_manifests_are_valid(page):
 
 
 def test_every_client_in_kubernetes_has_a_manifest():
-    page = next(page for page in PAGES if page.stem == "kubernetes")
+    page = DOCS / "kubernetes.md"
     kinds = {manifest["kind"] for manifest in manifests(page)}
     assert kinds >= {"Deployment", "VaultStaticSecret", "SecretProviderClass", "ExternalSecret", "Issuer"}
     (provider_class,) = [manifest for manifest in manifests(page) if manifest["kind"] == "SecretProviderClass"]

@@ -1,4 +1,4 @@
-"""The troubleshooting page quotes only messages that the code still produces."""
+"""The pages for troubleshooting quote only messages that the code still produces."""
 
 from __future__ import annotations
 
@@ -32,7 +32,8 @@ def string_literals(source: str) -> list[str]:
 
 
 def test_every_quoted_message_is_in_the_source_code():
-    messages = re.findall(r"^### `(.+)`$", (ROOT / "docs/troubleshooting.md").read_text(), re.MULTILINE)
+    text = "".join((ROOT / "docs" / page).read_text() for page in ("troubleshooting.md", "details/cluster.md"))
+    messages = re.findall(r"^### `(.+)`$", text, re.MULTILINE)
     sources = [file.read_text() for package in PACKAGES for file in (ROOT / package).rglob("*.py")]
 
     def exists(message: str) -> bool:

@@ -297,7 +297,8 @@ def test_helm_test_fails_without_the_service_unless_the_server_is_sealed(tmp_pat
 
 
 def test_the_commands_of_the_guide_use_the_pushed_image_and_add_nodes():
-    guide = (CHART.parents[1] / "docs/helm.md").read_text().replace("\\\n", "")
+    pages = (CHART.parents[1] / "docs" / name for name in ("helm.md", "helm-recovery.md", "details/helm.md"))
+    guide = "".join(page.read_text() for page in pages).replace("\\\n", "")
 
     def stateful_set(command: str) -> dict[str, Any]:
         flags = [f"--set={value}" for value in re.findall(r"--set (\S+)", command)]

@@ -426,7 +426,7 @@ def test_settings() -> None:
 
 
 def test_the_documented_schema_matches() -> None:
-    text = (Path(caveau.__file__).parent / "docs" / "storage.md").read_text()
+    text = (Path(caveau.__file__).parent / "docs" / "details" / "postgresql.md").read_text()
     documented = text.split("```sql\n")[1].split("```")[0]
     statements = PostgresqlStore("postgres://db/x").statements
     assert re.sub(r"\s", "", documented).lower() == re.sub(r'[\s"]', "", ";".join(statements) + ";").lower()

@@ -76,7 +76,7 @@ class ChartSetup:
         if not self._core.seal.accepts_snapshot:
             detail = f"this pod has no data, but the ConfigMap {self._record.name} shows that there was a server"
             advice = (
-                "Restore a snapshot, as described in docs/helm.md. To start again without the data, run: "
+                "Restore a snapshot, as described in docs/helm-recovery.md. To start again without the data, run: "
                 f"kubectl -n {os.environ.get('VAULT_K8S_NAMESPACE')} delete configmap {self._record.name}"
             )
             self._core.seal.barrier.health.report("lost_writes", self._pod, detail, advice=advice)

@@ -57,7 +57,8 @@ class InitializationRecord:
                 await core.lost_writes.raise_alarm(
                     core.clock.time(),
                     f"The ConfigMap {self.config_map.name} is from an earlier server, so its volume or database was "
-                    "lost or replaced. Unless that was on purpose, restore a snapshot, as described in docs/helm.md.",
+                    "lost or replaced. Unless that was on purpose, restore a snapshot, as described in "
+                    "docs/helm-recovery.md.",
                 )
                 return
             await self.config_map.patch(fields)
