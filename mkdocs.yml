@@ -4,6 +4,7 @@ site_description: A self-hosted secrets server that implements the HashiCorp Vau
 site_dir: dist/site
 hooks: [scripts/site_hooks.py]
 exclude_docs: commit-latency/index.html
+not_in_nav: /design.md # only a link to the page's new place
 
 strict: true
 validation:
@@ -40,23 +41,61 @@ markdown_extensions:
 # scripts/site_hooks.py adds overview.md, security.md, contributing.md and benchmarks.md from outside docs/, and fills
 # the empty sections with generated pages.
 nav:
-  - Getting started:
+  - Install:
       - Contents: README.md
       - Overview and quick start: overview.md
       - installation.md
       - home.md
-      - services.md
-      - certificates.md
-      - sync.md
+      - docker.md
+      - helm.md
       - server.md
-      - login-proxy.md
-      - login-listener.md
+      - moving.md
+  - Use secrets:
       - web.md
       - cli.md
-      - moving.md
-  - Guides:
-      - Secrets engines:
-          - kv.md
+      - kv.md
+      - services.md
+      - sync.md
+      - exec.md
+      - certificates.md
+      - machines.md
+      - kubernetes.md
+      - agent.md
+      - sops.md
+  - Keep it running:
+      - troubleshooting.md
+      - backup.md
+      - upgrading.md
+      - changelog.md
+      - repair.md
+      - theft.md
+      - helm-recovery.md
+      - telemetry.md
+      - audit.md
+      - audit-report.md
+      - leaving.md
+  - Users and access:
+      - users.md
+      - grants.md
+      - policies.md
+      - oidc.md
+      - forward-auth.md
+      - login-listener.md
+      - credentials.md
+      - tokens.md
+      - leases.md
+      - identity.md
+      - approvals.md
+      - namespaces.md
+      - Auth methods:
+          - logins.md
+          - login-mfa.md
+          - sso.md
+          - ldap.md
+          - clouds.md
+          - ci.md
+  - Secrets engines:
+      - Built in:
           - transit.md
           - pki.md
           - acme.md
@@ -71,45 +110,27 @@ nav:
           - consul.md
           - rabbitmq.md
           - external-keys.md
-      - Authentication:
-          - logins.md
-          - machines.md
-          - users.md
-          - login-mfa.md
-          - sso.md
-          - ldap.md
-          - kubernetes.md
-          - clouds.md
-          - ci.md
-          - oidc.md
-          - forward-auth.md
-      - Users and access:
-          - credentials.md
-          - grants.md
-          - approvals.md
-      - Applications:
-          - agent.md
-          - events.md
-          - sops.md
-          - testing.md
-      - Plugins:
+      - Extensions:
           - vault-plugins.md
           - plugins.md
-  - Concepts:
+          - events.md
+  - Larger installations:
       - seal.md
-      - tokens.md
-      - leases.md
-      - policies.md
-      - identity.md
-      - namespaces.md
-      - Security model: security.md
-      - development/design.md
+      - seal-keepers.md
+      - cluster.md
+      - postgresql-cluster.md
+      - storage.md
+      - apply.md
+      - limits.md
+      - login-proxy.md
+  - Test an application:
+      - testing.md
+  - Study Raft:
       - raft.md
-      - commit-latency.md
       - experiments.md
       - break-raft.md
       - experiment-examples.md
-      - experiment-language.md
+      - commit-latency.md
       - failover-time.md
   - Reference:
       - glossary.md
@@ -117,30 +138,42 @@ nav:
       - CLI reference: []
       - API reference: []
       - configuration.md
-      - server-reference.md
-      - backup-reference.md
+      - seal-settings.md
+      - event-types.md
+      - experiment-language.md
       - compatibility.md
+      - Security model: security.md
       - advisories.md
       - benchmarks.md
-      - contributing.md
-      - development/maintaining.md
-      - development/internals.md
+      - Details:
+          - details/installation.md
+          - details/home.md
+          - details/helm.md
+          - details/server.md
+          - details/migration.md
+          - details/web.md
+          - details/sync.md
+          - details/agent.md
+          - details/kubernetes.md
+          - details/snapshots.md
+          - details/repair.md
+          - details/monitoring.md
+          - details/revocation.md
+          - details/policies.md
+          - details/oidc.md
+          - details/clouds.md
+          - details/certificates.md
+          - details/databases.md
+          - details/seal.md
+          - details/cluster.md
+          - details/postgresql.md
+          - details/apply.md
+          - details/testing.md
+          - details/differences.md
       - Appendices: []
-  - Operations:
-      - troubleshooting.md
-      - upgrading.md
-      - changelog.md
-      - backup.md
-      - repair.md
-      - cluster.md
-      - postgresql-cluster.md
-      - helm.md
-      - storage.md
-      - seal-keepers.md
-      - apply.md
-      - audit.md
-      - audit-report.md
-      - telemetry.md
-      - limits.md
-      - theft.md
-      - leaving.md
+  - Development:
+      - contributing.md
+      - development/design.md
+      - development/internals.md
+      - development/raft-storage.md
+      - development/maintaining.md

@@ -187,7 +187,7 @@ def _move_passkeys(client: Client, before: dict[str, Any], old: str, new: str, *
     elif not origins or (not keep and old_party and origins == old_party.origins):
         client.write(_PASSKEY_PATH, {"origins": [], "rp_id": party.rp_id})
         if party.rp_id != before["rp_id"]:
-            yield (f'The passkeys for {before["rp_id"]} no longer work. Under Users, select "Lost phone" '
+            yield (f'The passkeys for {before["rp_id"]} no longer work. Under Users, select "Reset password" '
                    'for each user who cannot log in. For admin, use -new-password.')  # fmt: skip
     elif party.origins[0] not in origins:
         yield (f"Passkeys work only at {', '.join(origins)}. To use the new address instead, run: "

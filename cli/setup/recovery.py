@@ -85,11 +85,12 @@ def describe(reset: MfaReset) -> str:
         "The password alone does not log admin in. Set VAULT_TOKEN to the root token, which is valid for an hour "
         f"(-new-password creates another), and take these steps for the user {printable(reset.entity_name)}:"
     )
+    webhooks = "These webhooks of admin are disabled. Write those that you know with take_over=true enabled=true:"
     sections = {
         way_in: reset.still_needed,
         "These other logins of admin stay valid. Remove those that you do not know:": reset.other_logins,
         "The password works only from these addresses, because admin has token_bound_cidrs:": reset.bound_cidrs,
-        "These webhooks of admin are disabled. Write those that you know with enabled=true:": reset.disabled_webhooks,
+        webhooks: reset.disabled_webhooks,
     }
     return "".join(
         f"\n{terminal.wrap(heading)}\n" + "".join(f"  - {printable(line)}\n" for line in lines)

@@ -126,7 +126,9 @@ def test_the_pages_and_headings_that_the_product_names_exist():
 
 def test_the_contents_and_the_site_list_every_page_in_the_same_order():
     navigation = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
-    listed = dict.fromkeys(re.findall(r"\]\(([\w/-]+\.md)\)", (ROOT / "docs/README.md").read_text().partition("\n## ")[2]))
+    listed = dict.fromkeys(
+        re.findall(r"\]\(([\w/-]+\.md)\)", (ROOT / "docs/README.md").read_text().partition("\n## ")[2])
+    )
     pages = {str(page.relative_to(ROOT / "docs")) for page in PAGES} - {"README.md", "design.md"}
     assert [page for page in re.findall(r"[\w/-]+\.md", navigation) if page in pages] == [*listed]
     assert {*listed} == pages
