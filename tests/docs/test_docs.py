@@ -18,7 +18,7 @@ from caveau.server.identity.credentials.credentials import KINDS, Event
 from caveau.tests.docs.page import Shell, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.support.peers import free_port
-from caveau.tests.support.released import RELEASES
+from caveau.tests.support.released import NEWEST, RELEASES
 from caveau.tests.support.tools import needs_cel, require, require_for_script
 
 pytestmark = pytest.mark.heavy
@@ -111,16 +111,19 @@ def test_a_page_that_a_released_version_names_exists(name):
     assert (ROOT / "docs" / f"{name}.md").exists()
 
 
-def test_the_pages_and_headings_that_the_product_names_exist():
+@pytest.mark.parametrize("commit", [[], [RELEASES[NEWEST]]], ids=["this version", "the last release"])
+def test_the_pages_and_headings_that_the_product_names_exist(commit):
     require("git")
-    command = ["git", "grep", "-l", "docs/", "--", ":!*.md", ":!tests", ":!server/http/ui/static"]
-    reference = re.compile(r'(?:"([A-Z][^"]+)" in )?(docs/[\w/-]+\.md)(?:(?:, | \()"([A-Z][^"]+)")?')
+    command = ["git", "grep", "-h", "docs/", *commit, "--", ":!*.md", ":!tests", ":!server/http/ui/static"]
+    lines = subprocess.check_output(command, cwd=ROOT, text=True)
+    reference = re.compile(r'(?:"([A-Z][^"\n]+)" in )?(docs/[\w/-]+\.md)(?:(?:, | \()"([A-Z][^"\n]+)")?')
     missing = []
-    for name in subprocess.check_output(command, cwd=ROOT, text=True).split():
-        for before, page, after in reference.findall((ROOT / name).read_text()):
-            heading = re.escape(before or after) or ".*"
-            if not ((ROOT / page).exists() and re.search(rf"(?m)^#+ {heading}$", (ROOT / page).read_text())):
-                missing.append((name, page, before or after))
+    for before, page, after in reference.findall(lines):
+        if commit and Path(page).stem in ("design", "internals", "maintaining"):
+            continue  # Only comments name these.
+        heading = re.escape(before or after) or ".*"
+        if not ((ROOT / page).exists() and re.search(rf"(?m)^#+ {heading}$", (ROOT / page).read_text())):
+            missing.append((page, before or after))
     assert missing == []
 
 

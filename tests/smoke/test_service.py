@@ -14,7 +14,7 @@ from .installed import Installed, service
 
 pytestmark = [pytest.mark.long, pytest.mark.peer, pytest.mark.timeout(3600)]
 
-MANUAL = (ROOT / "docs/seal.md").read_text()
+MANUAL, HOME_DETAILS = ((ROOT / "docs" / page).read_text() for page in ("seal.md", "details/home.md"))
 KEY_FILE, CONFIG = "/etc/caveau/unseal.key", "/etc/caveau/caveau.hcl"
 DROP_IN = "/etc/systemd/system/caveau.service.d/override.conf"
 
@@ -89,7 +89,7 @@ def test_key_in_a_variable(home):
 
 
 def test_rotated_key(home):
-    commands = re.findall(r"(?m)^(?:sudo cp -p --backup|openssl rand -hex 32 \|).*", MANUAL)
+    commands = re.findall(r"(?m)^(?:sudo cp -p --backup|openssl rand -hex 32 \|).*", HOME_DETAILS)
     home.run("\n".join(commands).replace("sudo ", ""))
     settings = 'current_key_id = "2"\nprevious_key_id = "1"\nprevious_key = "file:///etc/caveau/previous.key"'
     home.config.write_text(re.sub(r'current_key_id *= "1"', settings, home.config.read_text()))
