@@ -36,7 +36,7 @@ from .clock.server_clock import ServerClock
 from .cluster.role import Role
 from .installation import BUILD_DATE, read_cluster_id, upgrade_installation
 from .lockdown.lockdown import finish_lockdown
-from .mounts.layout import restricts_access
+from .mounts.layout import belongs_to_engine, restricts_access
 from .namespaces.server import IntentHolder
 from .seal.rotation import maintain_periodically
 from .seal.unseal import Hooks, SealCore
@@ -261,7 +261,7 @@ class Core(Components):
 
         cache = 0 if self.config.disable_cache else self.config.cache_size * 128  # 16 MiB by default
         store = Store(self.physical, self.seal.barrier, cache, self.metrics, follows=not active)
-        store.restricts_access = restricts_access
+        store.restricts_access, store.belongs_to_engine = restricts_access, belongs_to_engine
         namespaces = unsealed.Namespaces(
             self.seal.barrier,
             store,

@@ -18,7 +18,7 @@ from .cache import MISSING, Cache, Watch
 from .damaged_keys import find_hidden_entry
 from .data_file import HasDataFile
 from .health import health_of
-from .listing import changes_under, merge_changes, prefix_end
+from .listing import changes_under, key_range, merge_changes
 from .pending_commit import PendingKey, PendingListing, PendingRead
 from .transaction import LARGE_VALUE_BYTES, Names, validate_key
 from .walk import key_batches, list_keys
@@ -51,6 +51,8 @@ class DurableView:
         self._file_store = physical if isinstance(physical, HasDataFile) else None
         self.restricts_access: Callable[[str], bool] = lambda key: False
         """Whether the entries at a key or prefix can restrict access, so that it is unsafe to overlook one."""
+        self.belongs_to_engine: Callable[[str], bool] = lambda prefix: False
+        """Whether a prefix is in the storage of a secrets engine or an auth method."""
         self.cache = Cache(cache_bytes)
         self._pending: dict[str, PendingKey] = {}
         self._loads: dict[str, PendingRead] = {}
@@ -204,12 +206,16 @@ class DurableView:
                 if finding.subject == str(self._file_store.data_file()):
                     raise DamagedFile(finding.subject, finding.detail)
 
-    async def _check_listing(self, prefix: str, names: Names) -> None:
-        """Raise StorageDamaged if a damaged key may have made a listing start too late or end too early."""
-        await self._check_position(prefix, prefix, exact=False)
-        if names:
-            last = prefix + names[-1]
-            await self._check_position(prefix, prefix_end(last) if last.endswith("/") else last + "\0", exact=False)
+    async def _check_listing(self, prefix: str, after: str, names: Names) -> None:
+        """Raise StorageDamaged if a damaged key may have made a listing start too late or end too early.
+
+        A listing starts again after each folder.
+        """
+        await self._check_position(prefix, key_range(prefix, after)[0], exact=False)
+        for name in (*(name for name in names[:-1] if name.endswith("/")), *names[-1:]):
+            if self._turn.is_exhausted():
+                await asyncio.sleep(0)
+            await self._check_position(prefix, key_range(prefix, name)[0], exact=False)
 
     async def _check_position(self, prefix: str, position: str, *, exact: bool) -> None:
         """Raise StorageDamaged if ``find_hidden_entry`` finds an entry with a damaged key."""
@@ -244,8 +250,10 @@ class DurableView:
                 else:
                     names = await self._physical.list(prefix, after, limit + extra if limit else 0)
                 self._lists.observe(perf_counter() - started)
-                if self.restricts_access(prefix):
-                    await self._check_listing(prefix, names)
+                # The check also fails for damage in a neighboring folder. That is acceptable for a client's listing,
+                # which must not lack names silently, but it must not stop an unseal, a revocation or an expiry.
+                if self.restricts_access(prefix) or (txn is None and self.belongs_to_engine(prefix)):
+                    await self._check_listing(prefix, after, names)
                 if txn is None:
                     await self._wait_for_blind_writes(prefix)
             except DamagedFile as error:

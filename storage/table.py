@@ -207,30 +207,26 @@ class Table:
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit.
 
-        Raises DamagedFile if the keys that it passes are out of order, as ``keys`` does.
+        A damaged key can make it start too late or end too early, which only ``neighbors`` reveals.
         """
         low, high = key_range(prefix, after)
         names: list[str] = []
         since_yield = 0
         while True:
-            start = previous = low
-            self.neighbors(start)
             try:
                 with closing(self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))) as rows:
                     for (key,) in rows:
-                        if type(key) is not str or key < previous:
+                        if type(key) is not str:
                             raise damaged_file(self.path, _OUT_OF_ORDER)
                         if limit and len(names) == limit:
                             return names
-                        name, previous = child_name(prefix, key), key
+                        name = child_name(prefix, key)
                         if since_yield == _NAMES_PER_YIELD or (names and name == names[-1]):
                             break  # skip the other keys of a folder
                         names.append(name)
                         low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
                         since_yield += 1
                     else:
-                        if previous is not start:
-                            self.neighbors(previous + "\0")
                         return names
             except sqlite3.Error as error:
                 raise sqlite_store_error(self.path, error) from error

@@ -61,6 +61,7 @@ REPAIR_LOCK = "repair"
 _RESTRICTING_KEY = re.compile(
     r"core/(audit/device|quotas)/|namespaces/[^/]+/(identity/|sys/(policy|token/generation)/)"
 )
+_ENGINE_KEY = re.compile(r"namespaces/[^/]+/(auth|logical)/[^/]+/")
 
 
 @record_class(frozen=True, slots=True)
@@ -127,6 +128,11 @@ def path_conflict_key(namespace: Namespace, point: str) -> str:
 def restricts_access(key: str) -> bool:
     """Return whether a caller could gain access if the entry at ``key``, or one under that prefix, were overlooked."""
     return _RESTRICTING_KEY.match(key) is not None
+
+
+def belongs_to_engine(key: str) -> bool:
+    """Return whether a key or prefix is in the storage of a secrets engine or an auth method."""
+    return _ENGINE_KEY.match(key) is not None
 
 
 def hash_unlock_key(key: str) -> str:

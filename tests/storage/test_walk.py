@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import sqlite3
 from contextlib import closing
 from types import SimpleNamespace
@@ -40,8 +39,7 @@ def test_a_walk_does_not_read_the_rows_before_its_prefix(tmp_path):
 @pytest.mark.parametrize("number", range(1, 8))
 @pytest.mark.parametrize("limit", [1, 100])
 @pytest.mark.parametrize("damaged", [b"\x03\x0db/", b"\x13\x0dA/", b"\x13\x0dz/"], ids=["number", "earlier", "later"])
-@pytest.mark.parametrize("lists", [False, True], ids=["keys", "list"])
-def test_a_walk_under_a_prefix_does_not_skip_a_damaged_key(tmp_path, number, limit, damaged, lists):
+def test_a_walk_under_a_prefix_does_not_skip_a_damaged_key(tmp_path, number, limit, damaged):
     """The first byte of ``damaged`` is the type of the key in the row's header."""
     file, name = tmp_path / "table", str(number).encode()
     with closing(sqlite3.connect(file)) as writer, writer:
@@ -52,14 +50,9 @@ def test_a_walk_under_a_prefix_does_not_skip_a_damaged_key(tmp_path, number, lim
     with closing(sqlite3.connect(file)) as reader:
         table = Table(file, reader)
 
-        def page(prefix: str, after: str) -> list[str]:
-            if not lists:
-                return table.keys(prefix, after, limit)
-            return [prefix + name for name in asyncio.run(table.list(prefix, after.removeprefix(prefix), limit))]
-
         def walk(prefix: str) -> list[str]:
             keys = [""]
-            while len(batch := page(prefix, keys[-1])) == limit:
+            while len(batch := table.keys(prefix, keys[-1], limit)) == limit:
                 keys += batch
             return [*keys[1:], *batch]
 

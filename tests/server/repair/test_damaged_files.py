@@ -76,6 +76,32 @@ async def test_a_policy_with_a_damaged_key_still_denies_also_after_a_restore(tmp
         ] == ["deny"]
 
 
+@pytest.mark.parametrize("name", ["d/1", "e", "f", "g"])
+@pytest.mark.parametrize("folder", [b"Metadata/", b"}etadata/"], ids=["earlier", "later"])
+async def test_a_clients_listing_does_not_omit_a_secret_with_a_damaged_key(tmp_path, name, folder):
+    async with on_disk("sqlite", tmp_path) as server:
+        for path in ("a", "b", "c", "d/1", "e", "f", "g"):
+            await put(server, path, "1")
+        prefix = server.tenant.router["kv-v2/"].prefix.encode()
+    file, old, new = tmp_path / "caveau.sqlite3", *(prefix + part + name.encode() for part in (b"metadata/", folder))
+    await asyncio.to_thread(lambda: file.write_bytes(file.read_bytes().replace(old, new)))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys, restarted.root = server.keys, server.root
+        await restarted.unseal()
+        with suppress(StorageDamaged):  # some damage does not mislead the search
+            assert (await restarted.call("list", "kv-v2/metadata/")).data["keys"] == [*"abc", "d/", *"efg"]
+
+
+async def test_a_damaged_key_in_a_neighboring_folder_prevents_no_unseal_and_no_revocation(tmp_path):
+    def damage_lease(content):
+        assert b"/sys/lease/id/" in content
+        return content.replace(b"/sys/lease/id/", b"/sys/dease/id/")
+
+    async with restarted_after(damage_lease, tmp_path) as (server, _):
+        await server.call("update", "auth/token/revoke", {"token": (token := await server.token())})
+        assert not await server.alive(token)
+
+
 async def test_repair_gives_an_entry_its_key_back(tmp_path):
     async with restarted_after(flip_in_key(-1, 1), tmp_path) as (server, _):
         assert await verify(server) == ["policy denx"]
