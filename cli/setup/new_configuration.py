@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import time
-from pathlib import Path
 
 from ...common.errors import CaveauError, StoreInUse
 from ...common.host.files import replace_durably
@@ -17,7 +16,7 @@ from . import address_change, configuration, damaged_data, installation, notific
 from .endpoint import Endpoint
 from .service import Service, SystemdService, select_service
 from .site import Site
-from .snapshot import SavedAddress, make_seal, read_address
+from .snapshot import SavedAddress, decrypted_data, make_seal, read_address
 
 _OTHER_TASKS = ("backup-disk", "lockdown", "new-ca", "new-password", "notify", "restore")
 
@@ -87,6 +86,7 @@ def _check_preconditions(run: Invocation, site: Site, runner: Service) -> None:
 
 async def _check_key(site: Site) -> None:
     """Raise CommandError unless the key file fits. A server that is still running may have the only good key."""
+    from ...server.config import ConfigError
     from ...storage.raft.state_machine.unseal_copy import UNSEAL_COPY, UnsealCopy
     from ...storage.seal_keys import STORED_ROOT
 
@@ -94,7 +94,7 @@ async def _check_key(site: Site) -> None:
         seal = make_seal(site, "")
         if (copy := UnsealCopy.load(site.data / UNSEAL_COPY)) and STORED_ROOT in copy.rows:
             await seal.unwrap(copy.rows[STORED_ROOT])
-    except CaveauError as error:
+    except (CaveauError, ConfigError) as error:
         raise CommandError(
             f"The data cannot be decrypted with {site.unseal_key}: {error}\nNothing was changed. If you have changed "
             "the seal of this server, correct its configuration by hand.",
@@ -103,23 +103,9 @@ async def _check_key(site: Site) -> None:
 
 
 async def _read_address(site: Site) -> SavedAddress | None:
-    """Read the address from a copy of the stopped server's data. Raises CommandError and OSError."""
-    from ...framework.toolkit.intact_reads import IntactView
-    from ...server.snapshots.reader import SnapshotReader
-    from ...storage.repair.location import Location
-    from ...storage.repair.readable_copy import copy_readable_rows
-    from ...storage.snapshots.scratch import temporary_directory
-    from ...storage.store import Store
-
     try:
-        location = Location.find(site.data)
-        with temporary_directory(location.database) as directory:
-            reader = SnapshotReader({}, copy_readable_rows(location, Path(directory, "state.sqlite3")))
-            try:
-                await reader.unseal(make_seal(site, ""), ())
-                return await read_address(IntactView(Store(reader.state, reader.barrier)), site.port)
-            finally:
-                await reader.state.close()
+        async with decrypted_data(site) as view:
+            return await read_address(view, site.port)
     except StoreInUse:
         raise CommandError("The server is running without systemd: stop it, and run this command again", 1) from None
     except CaveauError as error:

@@ -88,6 +88,26 @@ async def decrypted(site: Site, snapshot: Path) -> AsyncIterator[ReadView]:
         yield IntactView(Store(reader.state, reader.barrier))
 
 
+@asynccontextmanager
+async def decrypted_data(site: Site) -> AsyncIterator[ReadView]:
+    """Open a copy of the stopped server's data with its seal. Raises CaveauError and OSError."""
+    from ...framework.toolkit.intact_reads import IntactView
+    from ...server.snapshots.reader import SnapshotReader
+    from ...storage.repair.location import Location
+    from ...storage.repair.readable_copy import copy_readable_rows
+    from ...storage.snapshots.scratch import temporary_directory
+    from ...storage.store import Store
+
+    location = Location.find(site.data)
+    with temporary_directory(location.database) as directory:
+        reader = SnapshotReader({}, copy_readable_rows(location, Path(directory, "state.sqlite3")))
+        try:
+            await reader.unseal(make_seal(site, ""), ())
+            yield IntactView(Store(reader.state, reader.barrier))
+        finally:
+            await reader.state.close()
+
+
 async def read_machine_names(site: Site, snapshot: Path) -> list[str]:
     """Return the AppRoles of the root namespace that have an entity. Raises CaveauError and OSError."""
     from ...framework.toolkit.folder import Folder
