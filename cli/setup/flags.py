@@ -37,9 +37,9 @@ FLAGS = (
     Flag(
         "new-ca",
         "bool",
-        "Delete every CA in the mount pki/, and create a new one for the same domains and networks. Use this if the "
-        "key of the CA has leaked, or with -new-name for a name in another domain. Devices must trust the new CA, and "
-        "hosts must join again.",
+        "Revoke every CA of the mount pki/, turn off ACME there, and create a new CA for the domains and networks in "
+        "the configuration file. Use this if the key of the CA has leaked, or with -new-name for a name in another "
+        "domain. Devices must trust the new CA, and hosts must join again.",
     ),
     Flag(
         "new-config",

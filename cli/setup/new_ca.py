@@ -3,15 +3,21 @@
 from __future__ import annotations
 
 import secrets
+import shlex
 import time
 from typing import Any
 
+from ...common.clock import rfc3339
+from ...common.text import printable
 from .. import terminal
 from ..client import Client
 from ..errors import CommandError
 from . import configuration, joined_machines
 from .endpoint import Endpoint
 from .site import Site, load_config
+
+_ACME_PATH = "pki/config/acme"
+_LIFETIME_SECONDS = 87600 * 3600  # as in caveau.hcl
 
 
 def check_preconditions(site: Site, *, is_restore: bool) -> None:
@@ -48,9 +54,9 @@ def describe(site: Site, endpoint: Endpoint) -> str:
     """Return the paragraph for the plan. Raises CommandError."""
     ca = settings(site, endpoint)
     text = terminal.wrap(
-        "This DELETES every CA in the mount pki/ with its key, and creates a new one for these domains and networks: "
-        f"{', '.join((*ca['permitted_dns_domains'], *ca['permitted_ip_ranges']))}. You must then install the new CA on "
-        "each device that trusts the old one."
+        "This REVOKES every CA of the mount pki/, turns off ACME there, and creates a new CA for these domains and "
+        f"networks: {', '.join((*ca['permitted_dns_domains'], *ca['permitted_ip_ranges']))}. Certificates from the old "
+        "CA can then no longer log in, and you must install the new CA on each device that trusts the old one."
     )
     return f"\n{text}" + (f"\n{joined_machines.warning(site)}" if endpoint.uses_own_ca else "")
 
@@ -58,32 +64,63 @@ def describe(site: Site, endpoint: Endpoint) -> str:
 def replace(site: Site, client: Client) -> list[str]:
     """Replace the CA with a root token, and return what the operator still has to do.
 
-    The old CAs are deleted last, so that a failure never leaves the server without one. Raises ClientError,
-    CommandError and OSError.
+    Raises ClientError, CommandError and OSError.
     """
-    from ...server.process.certificates.setup_ca import REPLACEMENT_UNIT
-
     endpoint = Endpoint.from_config(site)
     ca = settings(site, endpoint)
-    configuration.write_name_constraints(site, ca["permitted_dns_domains"], ca["permitted_ip_ranges"])
-    # Devices list their CAs by name, and the owner must tell the new one from those that they have to remove.
-    name = f"Home CA {time.strftime('%Y-%m-%d')} {secrets.token_hex(2)}"
-    body = ca | {"common_name": name, "ou": REPLACEMENT_UNIT}
-    root = client.request_data("POST", "pki/root/generate/internal", body=body)
-    client.write("pki/root/replace", {"default": root["issuer_id"]})
-    for kind in ("issuer", "key"):
-        for id_ in client.request_data("LIST", f"pki/{kind}s")["keys"]:
-            if id_ != root[f"{kind}_id"]:
-                client.delete(f"pki/{kind}/{id_}")
+    try:
+        configuration.write_name_constraints(site, ca["permitted_dns_domains"], ca["permitted_ip_ranges"])
+        if client.read_entries("sys/mounts").get("pki/", {}).get("type") != "pki":
+            client.write("sys/mounts/pki", {"type": "pki", "config": {"max_lease_ttl": _LIFETIME_SECONDS}})
+        # ACME needs no token, so settings that an attacker has left there would get them certificates from the new CA.
+        if has_acme := client.request_data("GET", _ACME_PATH)["enabled"]:
+            client.write(_ACME_PATH, {"enabled": False})
+        name = _replace_issuers(client, ca)
+    except BaseException:
+        terminal.error("\nThe CA is NOT replaced yet. Run this command again.")
+        raise
     print(f'\nThe CA was replaced. The new one is named "{name}".')
     return [
         "On each phone and computer, remove the old CA, and install the new one.",
         *(joined_machines.tasks(client) if endpoint.uses_own_ca else ()),
         *(
-            f"Roles at auth/{mount} that have the old CA still accept its certificates. Give them the new CA instead."
+            f"Check each role at auth/{mount}certs, and give the new CA to those that have the old one."
             for mount, entry in client.read_entries("sys/auth").items()
             if entry["type"] == "cert"
         ),
+        *(
+            f"The role {printable(role)} names an old CA. To use the new one, run: "
+            f"caveau patch {printable(shlex.quote(f'pki/roles/{role}'))} issuer_ref=default"
+            for role in ((client.list("pki/roles") or {}).get("data") or {}).get("keys", ())
+            if client.request_data("GET", f"pki/roles/{role}")["issuer_ref"] != "default"
+        ),
+        *[
+            f'ACME is off. Check its settings with "caveau read {_ACME_PATH}", and then run: '
+            f"caveau write {_ACME_PATH} enabled=true allowed_issuers=default"
+        ]
+        * has_acme,
         'Renew the certificates that the old CA has issued, except those of "caveau sync". To list them, run: '
         "caveau list -detailed pki/certs/detailed",
     ]
+
+
+def _replace_issuers(client: Client, ca: dict[str, Any]) -> str:
+    """Create the CA, revoke all others whose key the mount has, and return the new one's name.
+
+    The old CAs are revoked last, so that a failure never leaves the server without one. They are not deleted, because
+    only their revocation keeps their certificates from logging in at a role of the cert auth method that trusts them.
+    """
+    from ...server.process.certificates.setup_ca import REPLACEMENT_UNIT
+
+    # Devices list their CAs by name, and the owner must tell the new one from those that they have to remove.
+    name = f"Home CA {time.strftime('%Y-%m-%d')} {secrets.token_hex(2)}"
+    # The mount's max_lease_ttl, which may have been lowered since the setup, would shorten a ttl, but not a not_after.
+    not_after = rfc3339(int(time.time()) + _LIFETIME_SECONDS)
+    body = ca | {"common_name": name, "ou": REPLACEMENT_UNIT, "ttl": 0, "not_after": not_after}
+    root = client.request_data("POST", "pki/root/generate/internal", body=body)
+    client.write("pki/config/issuers", {"default": root["issuer_id"]})
+    client.write("pki/config/keys", {"default": root["key_id"]})
+    for id_, issuer in client.request_data("LIST", "pki/issuers")["key_info"].items():
+        if issuer["key_id"] not in ("", root["key_id"]):
+            client.write(f"pki/issuer/{id_}/revoke", {})
+    return name

@@ -89,8 +89,8 @@ def is_permitted(name: str, constraints: x509.NameConstraints) -> bool:
 async def is_rejected_by_clients(tenant: Tenant | None, path: str, pair: CertificatePair) -> bool:
     """Return whether clients would reject a certificate that the mount at ``path`` issued.
 
-    They would if it was revoked, if its issuer was replaced, or if it is not valid yet because the clock was ahead when
-    it was issued.
+    They would if it was revoked, if its issuer was revoked or deleted, or if it is not valid yet because the clock was
+    ahead when it was issued.
     """
     if tenant is None or not pair.was_requested:
         return False
@@ -102,17 +102,18 @@ def _is_postdated(tenant: Tenant, pair: CertificatePair) -> bool:
 
 
 async def _is_withdrawn(tenant: Tenant, path: str, pair: CertificatePair) -> bool:
-    """Return whether the certificate was revoked, or its issuer replaced."""
+    """Return whether the certificate was revoked, or its issuer revoked or deleted."""
     try:
         call_mount = partial(_get_mount(tenant.router, path).call_engine, tenant.store)
         with contextlib.suppress(NotFound):  # the mount has been replaced
             if (await call_mount("read", f"cert/{_serial(pair.certificate)}")).data["revocation_time"]:
                 return True
         ids = (await call_mount("list", "issuers")).data["keys"]
-        issuers = [(await call_mount("read", f"issuer/{issuer_id}/pem")).body or b"" for issuer_id in ids]
+        issuers = [(await call_mount("read", f"issuer/{issuer_id}")).data for issuer_id in ids]
     except CaveauError:
         return False
-    return not any(_has_issued(x509.load_pem_x509_certificate(issuer_pem), pair.certificate) for issuer_pem in issuers)
+    pems = [issuer["certificate"].encode() for issuer in issuers if not issuer["revoked"]]
+    return not any(_has_issued(x509.load_pem_x509_certificate(pem), pair.certificate) for pem in pems)
 
 
 def _serial(certificate: x509.Certificate) -> str:

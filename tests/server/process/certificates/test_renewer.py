@@ -143,6 +143,22 @@ async def test_another_certificate_when_it_was_revoked(server, tmp_path):
         assert await served_certificate(listener) == second
 
 
+async def test_another_certificate_when_its_issuer_was_revoked_but_not_when_there_is_only_a_new_default(
+    server, tmp_path
+):
+    await generate_root(server)
+    async with with_renewer(server, tmp_path) as (listener, renewer):
+        await renewer.renew_if_due()
+        first, old = await served_certificate(listener), (await server.call("read", "pki/config/issuers")).data
+        await server.call("update", "pki/root/rotate/internal", {"common_name": "Next", "key_type": "ec"})
+        await server.call("update", "pki/root/replace")
+        await renewer.renew_if_due()
+        assert await served_certificate(listener) == first
+        await server.call("update", f"pki/issuer/{old['default']}/revoke")
+        await renewer.renew_if_due()
+        assert (await served_certificate(listener)).issuer.rfc4514_string() == "CN=Next"
+
+
 async def test_another_certificate_when_the_clock_was_ahead(server, tmp_path):
     """Clients would reject the old certificate as not yet valid."""
     await generate_root(server)
