@@ -39,7 +39,7 @@ _GET_OR_LENGTH = (  # the length instead of a long value
     " (SELECT CASE WHEN length(v) > 1000000 THEN length(v) ELSE v END FROM large WHERE id = kv.v)"
     " ELSE v END FROM kv WHERE k = ?"
 )
-_RANGE = "SELECT k FROM kv WHERE k >= ? AND k < ? ORDER BY k"
+_RANGE = "SELECT CASE WHEN k >= ? AND k < ? THEN k END FROM kv WHERE k >= ? ORDER BY k"  # NULL outside the range
 _KEYS = "SELECT k FROM kv WHERE k >= ? AND k < ? AND (? OR typeof(k) = 'text') ORDER BY k LIMIT ?"
 _BEFORE = "SELECT k FROM kv WHERE k < ? ORDER BY k DESC LIMIT 2"
 _FROM = "SELECT k FROM kv WHERE k >= ? ORDER BY k LIMIT 2"
@@ -207,29 +207,31 @@ class Table:
     async def list(self, prefix: str, after: str = "", limit: int = 0) -> list[str]:
         """List the children of ``prefix``. A long listing yields to other tasks, and may include what they commit.
 
-        A damaged key can make it start too late or end too early, which only ``neighbors`` reveals.
+        Raises DamagedFile if it passes a damaged key between two keys of ``prefix``. One at either end may belong to a
+        neighboring folder, so only ``neighbors`` reveals it.
         """
         low, high = key_range(prefix, after)
         names: list[str] = []
-        since_yield = 0
+        last, since_yield = "", 0
         while True:
             try:
-                with closing(self.reader.execute(_RANGE, (low, _MAX_KEY if high is None else high))) as rows:
+                with closing(self.reader.execute(_RANGE, (prefix, high or _MAX_KEY, low))) as rows:
                     for (key,) in rows:
-                        if type(key) is not str:
+                        if key is None and next(rows, (None,))[0] is None:
+                            return names
+                        if key is None or (name := child_name(prefix, key)) < last:
                             raise damaged_file(self.path, _OUT_OF_ORDER)
                         if limit and len(names) == limit:
                             return names
-                        name = child_name(prefix, key)
-                        if since_yield == _NAMES_PER_YIELD or (names and name == names[-1]):
+                        if since_yield == _NAMES_PER_YIELD or name == last:
                             break  # skip the other keys of a folder
-                        names.append(name)
-                        low = prefix_end(prefix + name) if name.endswith("/") else key + "\0"
+                        names.append(last := name)
                         since_yield += 1
                     else:
                         return names
             except sqlite3.Error as error:
                 raise sqlite_store_error(self.path, error) from error
+            low = key_range(prefix, last)[0]
             if since_yield == _NAMES_PER_YIELD:  # The cursor is closed, because it would keep its snapshot.
                 since_yield = 0
                 await asyncio.sleep(0)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sqlite3
 from contextlib import closing
 from types import SimpleNamespace
@@ -60,3 +61,20 @@ def test_a_walk_under_a_prefix_does_not_skip_a_damaged_key(tmp_path, number, lim
             walk("b/")
         assert walk("d/") == [f"d/{n}" for n in range(9)]
         assert {type(key) for key in table.keys("", "", 100)} == {str}
+
+
+@pytest.mark.parametrize("damaged", [b"\x03\x0dc/4", b"\x13\x0dA/4", b"\x13\x0dz/4", b"\x13\x0d\xe3/4", b"\x13\x0dc/0"])
+def test_a_damaged_key_in_the_middle_of_a_folder_fails_only_the_listing_of_that_folder(tmp_path, damaged):
+    file, names = tmp_path / "table", [str(number) for number in range(9)]
+    with closing(sqlite3.connect(file)) as writer, writer:
+        writer.execute("PRAGMA synchronous = OFF")
+        writer.execute("CREATE TABLE kv (k TEXT PRIMARY KEY, v) WITHOUT ROWID")
+        keys = [*(f"{folder}/{name}" for folder in "bcd" for name in names), "e/4", "f/1"]
+        writer.executemany("INSERT INTO kv VALUES (?, '')", [(key,) for key in keys])
+    content = file.read_bytes().replace(b"\x13\x0dc/4", damaged)
+    file.write_bytes(content.replace(b"\x13\x0de/4", damaged.replace(b"c", b"e")))  # directly after the folder d/
+    with closing(sqlite3.connect(file)) as reader:
+        table = Table(file, reader)
+        with pytest.raises(DamagedFile, match="out of order"):
+            asyncio.run(table.list("c/", "", 100))
+        assert [asyncio.run(table.list(prefix)) for prefix in ("b/", "d/")] == [names, names]
