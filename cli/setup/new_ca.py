@@ -56,7 +56,8 @@ def describe(site: Site, endpoint: Endpoint) -> str:
     text = terminal.wrap(
         "This REVOKES every CA of the mount pki/, turns off ACME there, and creates a new CA for these domains and "
         f"networks: {', '.join((*ca['permitted_dns_domains'], *ca['permitted_ip_ranges']))}. Certificates from the old "
-        "CA can then no longer log in, and you must install the new CA on each device that trusts the old one."
+        "CA can then no longer log in to the root namespace, and you must install the new CA on each device that "
+        "trusts the old one."
     )
     return f"\n{text}" + (f"\n{joined_machines.warning(site)}" if endpoint.uses_own_ca else "")
 
@@ -75,7 +76,7 @@ def replace(site: Site, client: Client) -> list[str]:
         # ACME needs no token, so settings that an attacker has left there would get them certificates from the new CA.
         if has_acme := client.request_data("GET", _ACME_PATH)["enabled"]:
             client.write(_ACME_PATH, {"enabled": False})
-        name = _replace_issuers(client, ca)
+        name = _replace_issuers(site, client, ca)
     except BaseException:
         terminal.error("\nThe CA is NOT replaced yet. Run this command again.")
         raise
@@ -89,13 +90,19 @@ def replace(site: Site, client: Client) -> list[str]:
             if entry["type"] == "cert"
         ),
         *(
+            f"The cert auth method in the namespace {printable(namespace)} and below it still accepts the old CA. If "
+            "a role there has it, give that role the new one."
+            for namespace in _list(client, "sys/namespaces")
+        ),
+        *(
             f"The role {printable(role)} names an old CA. To use the new one, run: "
             f"caveau patch {printable(shlex.quote(f'pki/roles/{role}'))} issuer_ref=default"
-            for role in ((client.list("pki/roles") or {}).get("data") or {}).get("keys", ())
+            for role in _list(client, "pki/roles")
             if client.request_data("GET", f"pki/roles/{role}")["issuer_ref"] != "default"
         ),
         *[
-            f'ACME is off. Check its settings with "caveau read {_ACME_PATH}", and then run: '
+            f'ACME is off. Check its settings with "caveau read {_ACME_PATH}" and its accounts with '
+            f'"caveau list pki/acme/mgmt/account/keyid", and then run: '
             f"caveau write {_ACME_PATH} enabled=true allowed_issuers=default"
         ]
         * has_acme,
@@ -104,23 +111,33 @@ def replace(site: Site, client: Client) -> list[str]:
     ]
 
 
-def _replace_issuers(client: Client, ca: dict[str, Any]) -> str:
-    """Create the CA, revoke all others whose key the mount has, and return the new one's name.
+def _list(client: Client, path: str) -> list[str]:
+    return list(((client.list(path) or {}).get("data") or {}).get("keys", ()))
+
+
+def _replace_issuers(site: Site, client: Client, ca: dict[str, Any]) -> str:
+    """Create the CA, revoke the saved one and all others whose key the mount has, and return the new one's name.
 
     The old CAs are revoked last, so that a failure never leaves the server without one. They are not deleted, because
     only their revocation keeps their certificates from logging in at a role of the cert auth method that trusts them.
     """
+    from ...server.process.certificates.pair import CertificatePair
     from ...server.process.certificates.setup_ca import REPLACEMENT_UNIT
 
+    saved_ids = {}
+    if saved := CertificatePair.read(str(site.ca_file)):  # it may have been deleted from the mount after the leak
+        bundle = {"pem_bundle": saved.pem.decode()}
+        saved_ids = client.request_data("POST", "pki/issuers/import/cert", body=bundle)["mapping"]
     # Devices list their CAs by name, and the owner must tell the new one from those that they have to remove.
     name = f"Home CA {time.strftime('%Y-%m-%d')} {secrets.token_hex(2)}"
     # The mount's max_lease_ttl, which may have been lowered since the setup, would shorten a ttl, but not a not_after.
     not_after = rfc3339(int(time.time()) + _LIFETIME_SECONDS)
-    body = ca | {"common_name": name, "ou": REPLACEMENT_UNIT, "ttl": 0, "not_after": not_after}
+    # The mount's URLs would stay in the certificate for good, and may be an attacker's or have the server's old name.
+    body = ca | {"common_name": name, "ou": REPLACEMENT_UNIT, "ttl": 0, "not_after": not_after, "exclude_urls": True}
     root = client.request_data("POST", "pki/root/generate/internal", body=body)
     client.write("pki/config/issuers", {"default": root["issuer_id"]})
     client.write("pki/config/keys", {"default": root["key_id"]})
     for id_, issuer in client.request_data("LIST", "pki/issuers")["key_info"].items():
-        if issuer["key_id"] not in ("", root["key_id"]):
+        if id_ in saved_ids or issuer["key_id"] not in ("", root["key_id"]):
             client.write(f"pki/issuer/{id_}/revoke", {})
     return name

@@ -14,6 +14,7 @@ from ...framework.params import Field, NoParams, Params
 from ...framework.routes import delete, update
 from ...framework.vault_types import empty_problem
 from . import certificate_builder, constraints, pem, responses
+from .aia import Urls
 from .authorities import DEFAULT, Authorities, Issuer, Key
 from .ca_generation import (
     AuthorityFields,
@@ -38,6 +39,7 @@ from .store import new_id
 
 class Root(ExportedParams, AuthorityFields, CertificateFormatFields, ConstraintFields, KeyFields):
     issuer_name: Annotated[str, Field("Name of the new issuer.", vault_check=empty_problem)] = ""
+    exclude_urls: Annotated[bool, Field("Omit the mount's AIA, CRL and OCSP URLs from the root's certificate.")] = False
 
 
 class Replacement(PathIssuer):
@@ -209,7 +211,7 @@ class RootRoutes(CaGenerationBase):
         id_ = new_id()
         signature_algorithm = algorithm(private, p.signature_bits, pss=p.use_pss)
         template = CertificateTemplate(subject, public, validity, extensions, before.identifier(key))
-        urls = await self.urls(req.storage, id_)
+        urls = Urls() if p.exclude_urls else await self.urls(req.storage, id_)
         der = await certificate_builder.sign_certificate(
             template, certificate_builder.new_serial(), None, urls, private, signature_algorithm
         )

@@ -80,7 +80,7 @@ def test_a_name_in_another_domain_needs_a_new_ca_and_the_next_ca_keeps_that_doma
     assert (third != second, constraints(third)) == (True, constraints(second))
 
 
-def test_what_the_old_ca_and_its_mount_allowed_does_not_carry_over(tmp_path):
+def test_what_a_deleted_ca_and_its_mount_allowed_does_not_carry_over(tmp_path):
     def issue(admin, name):
         data = admin.write("pki/issue/clients", {"common_name": name})["data"]
         (file := tmp_path / name).write_text(f"{data['certificate']}\n{data['private_key']}")
@@ -103,12 +103,17 @@ def test_what_the_old_ca_and_its_mount_allowed_does_not_carry_over(tmp_path):
         assert log_in(admin, old)
         admin.write("pki/config/acme", {"enabled": True, "allowed_issuers": issuer})
         admin.write("sys/mounts/pki/tune", {"default_lease_ttl": "1h", "max_lease_ttl": "2h"})
+        admin.write("pki/config/urls", {"ocsp_servers": "http://planted.invalid"})
+        admin.write("sys/namespaces/family", {})
+        admin.delete("pki/root")
 
     output = server.set_up("-new-ca")
     assert "caveau patch pki/roles/clients issuer_ref=default" in output
     assert ("ACME is off" in output, "pki/roles/servers" in output) == (True, False)
-    expiry = x509.load_pem_x509_certificate(server.ca_file.read_bytes()).not_valid_after_utc
-    assert expiry > datetime.now(UTC) + timedelta(days=3600)
+    assert "namespace family/" in output
+    root = x509.load_pem_x509_certificate(server.ca_file.read_bytes())
+    assert root.not_valid_after_utc > datetime.now(UTC) + timedelta(days=3600)
+    assert b"planted" not in root.tbs_certificate_bytes
     with server.running():
         admin = server.admin()
         with pytest.raises(APIError, match="no chain matching"):

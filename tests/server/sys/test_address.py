@@ -78,6 +78,17 @@ async def test_a_new_ca_warns_of_missing_urls_only_if_certificates_get_none(serv
     assert not await warns()
 
 
+async def test_exclude_urls_applies_to_a_root_but_not_to_its_certificates(server):
+    async def has_urls(path, **fields):
+        pem = (await server.call("update", path, {"common_name": "a", **fields})).data["certificate"]
+        return ADDRESS.encode() in x509.load_pem_x509_certificate(pem.encode()).tbs_certificate_bytes
+
+    assert not await has_urls("pki/root/generate/internal", key_type="ec", exclude_urls=True)
+    await server.call("update", "pki/roles/any", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    assert await has_urls("pki/issue/any")
+    assert await has_urls("pki/root/generate/internal", key_type="ec")
+
+
 async def test_acme_and_crl_urls_follow_unless_they_are_explicit(server):
     async def crl_urls():
         pem = (await server.call("update", "pki/issue/any", {"common_name": "a"})).data["certificate"]
