@@ -45,6 +45,7 @@ HARMLESS = {
         "login_challenge login_hint prompt registration request request_uri response_mode ui_locales",
         "identity/oidc/provider/{}/token": "refresh_token scope",
     },
+    "It only affects the certificate that the route creates, and allows nothing": {"pki/*": "exclude_urls"},
     "The route changes the flag anyway, and it only causes a prompt": {
         "auth/userpass/users/{}/password": "must_change_password"
     },
