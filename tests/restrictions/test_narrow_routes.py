@@ -45,7 +45,6 @@ HARMLESS = {
         "login_challenge login_hint prompt registration request request_uri response_mode ui_locales",
         "identity/oidc/provider/{}/token": "refresh_token scope",
     },
-    "It only affects the certificate that the route creates, and allows nothing": {"pki/*": "exclude_urls"},
     "The route changes the flag anyway, and it only causes a prompt": {
         "auth/userpass/users/{}/password": "must_change_password"
     },
@@ -55,7 +54,7 @@ HARMLESS = {
     "It only keeps the old key shares valid for longer": {"sys/rekey*": "verify_delivery"},
     "It shapes the caller's own result": {
         "pki/*": "pkcs12_encoder pkcs12_password key_type key_bits key_ref use_pss basic_constraints_valid_for_non_ca "
-        "ext_key_usage ext_key_usage_oids",
+        "ext_key_usage ext_key_usage_oids exclude_urls",
         "transit/datakey/*": "associated_data",
     },
     "The role's not_before_bound limits it, as in OpenBao": {"pki/*": "not_before"},
