@@ -91,7 +91,7 @@ class QuotaRoutes(RouteGroup):
 
     @update("quotas/config")
     async def write_quota_config(self, req: CoreRequest, p: QuotaConfigParams) -> None:
-        """Replace the settings that apply to all rate limit quotas. Omitted settings are reset to their defaults."""
+        """Replace the settings that apply to all rate limit quotas. An omitted setting becomes false or empty."""
         if len(p.rate_limit_exempt_paths) + len(p.absolute_rate_limit_exempt_paths) > _MAX_EXEMPT_PATHS:
             raise InvalidRequest(
                 f"at most {_MAX_EXEMPT_PATHS} paths can be exempt; use a trailing * to match several paths"
