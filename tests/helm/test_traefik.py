@@ -57,7 +57,7 @@ def test_an_ingress_without_a_transport_says_so():
 
 
 def test_the_manuals_values_for_k3s_give_a_working_ingress():
-    (chart,) = manifests(next(page for page in PAGES if page.stem == "helm"))
+    (chart,) = manifests(next(page for page in PAGES if page.match("docs/helm.md")))
     objects = render(yaml.safe_load(chart["spec"]["valuesContent"]))
     assert "ServersTransport/caveau-traefik" in objects
     assert objects["Ingress/caveau"]["metadata"]["annotations"]["traefik.ingress.kubernetes.io/router.tls"] == "true"
