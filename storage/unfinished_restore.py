@@ -37,6 +37,7 @@ def copying(source: Path, directory: Path) -> Iterator[None]:
     for file in list_directory(directory, "*"):
         if file.name in earlier:
             shutil.rmtree(file) if is_directory(file) else file.unlink()
+    sync_path(directory)  # without the marker, files that a power cut brings back would look like a whole copy
     marker.unlink(missing_ok=True)
     with marker.open("x") as names:
         names.write("\n".join(os.listdir(source)))

@@ -242,7 +242,7 @@ class Wal:
                 else:
                     self._disk.remove(name)
                 self._obsolete_segments.popleft()
-            self._disk.sync()
+                self._disk.sync()  # a file system need not store the removals in their order
             for name, spare in retired:
                 self._disk.rename(name, spare)
         except OSError as error:

@@ -4,6 +4,7 @@ import errno
 import random
 import stat
 from collections.abc import Callable
+from copy import deepcopy
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -122,6 +123,34 @@ def test_segments_are_removed_in_the_background() -> None:
     later.pop()()
     assert len([name for name in disk.files if name.endswith(".wal")]) == wal.segments
     assert [log_entry.index for log_entry in Wal(disk, SEGMENT_BYTES).open().entries][-50:] == [*range(150, 200)]
+
+
+@pytest.mark.parametrize("fate", ["recycled", "retained", "erased"])
+def test_a_power_cut_that_undoes_any_unsynced_removals_leaves_no_gap(fate):
+    disk = SimulatedDisk()
+    wal = filled(disk, 200)
+    if fate == "retained":
+        wal.retain = lambda name: disk.rename(name, f"{name}.retained") or True
+    elif fate == "erased":
+        wal.begin_erasure()
+        wal.reset(entry(200))
+        wal.flush()
+    synced, sync, cuts = dict(disk.files), disk.sync, []
+
+    def cut_and_sync():
+        removed = [name for name in synced if name not in disk.files and name.endswith(".wal")]
+        for name in removed:
+            cuts.append(cut := SimulatedDisk())
+            cut.files = deepcopy({**disk.files, name: synced[name]})
+        synced.clear()
+        synced.update(disk.files)
+        sync()
+
+    disk.sync = cut_and_sync
+    wal.compact(200)
+    assert len(cuts) > 3
+    for cut in cuts:
+        assert Wal(cut, SEGMENT_BYTES).open().entries[-1] == entry(200)
 
 
 def test_segments_are_recycled_unless_they_are_oversized() -> None:
