@@ -364,6 +364,10 @@ class Client:
         """GET a secret, even in a dry run. Unlike ``read``, this raises APIError for a 404."""
         return self.request_secret("GET", path, preflight=True)
 
+    def list_keys(self, path: str) -> list[str]:
+        """Return the keys under ``path``, which may be none."""
+        return list(((self.list(path) or {}).get("data") or {}).get("keys") or ())
+
     def list(self, path: str, query: dict[str, Any] | None = None, scan: bool = False) -> Secret | None:
         """List the keys under ``path`` (recursively with ``scan``), or return None if there are none.
 

@@ -42,7 +42,7 @@ def matching_names(kind: Kind, prefix: str, flags: Flags, mount: str = "") -> li
 def _candidates(client: Client, kind: Kind, prefix: str) -> list[str]:
     """Return the policies, the mounts, or the entries of the folder in which ``prefix`` ends. Raises ClientError."""
     if kind == "policy":
-        return _list(client, "sys/policies/acl")
+        return client.list_keys("sys/policies/acl")
     engines = client.request_data("GET", "sys/internal/ui/mounts").get("secret") or {}
     mounts = [path for path, entry in engines.items() if kind == "api-path" or entry.get("type") in ("kv", "generic")]
     if kind == "kv-mount":
@@ -56,8 +56,4 @@ def _candidates(client: Client, kind: Kind, prefix: str) -> list[str]:
         if not key:
             return [f"{folder}data/", f"{folder}metadata/"]
         key = key.partition("/")[2]
-    return [folder + name for name in _list(client, KvLocation(mount, key, version).path("metadata"))]
-
-
-def _list(client: Client, path: str) -> list[str]:
-    return list(((client.list(path) or {}).get("data") or {}).get("keys") or [])
+    return [folder + name for name in client.list_keys(KvLocation(mount, key, version).path("metadata"))]

@@ -77,11 +77,11 @@ class AddressChange(NamedTuple):
                 if entry["type"] == "cert"
             ]
         if old != new:
-            if namespaces := _list(client, "sys/namespaces"):
+            if namespaces := client.list_keys("sys/namespaces"):
                 tasks.append(
                     f"Check the applications, machines, passkey origins and PKI URLs in {', '.join(namespaces)}."
                 )
-            if applications := _list(client, "identity/oidc/client"):
+            if applications := client.list_keys("identity/oidc/client"):
                 tasks.append(f"Replace {old} with {new} in these applications: {', '.join(applications)}.")
             tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")
             tasks.append("Certificates that were already issued keep their CRL URL until they are renewed.")
@@ -198,7 +198,7 @@ def _move_urls(client: Client, old: str, new: str, *, keep: bool) -> Iterator[st
     """Clear the explicit URLs that only repeat the old address, unless ``keep`` is set. Report the others."""
     settings = [("identity/oidc/config", "issuer", "")]
     settings += [(f"identity/oidc/provider/{name}", "issuer", f"/v1/identity/oidc/provider/{name}")
-                 for name in _list(client, "identity/oidc/provider")]  # fmt: skip
+                 for name in client.list_keys("identity/oidc/provider")]  # fmt: skip
     for mount, entry in client.read_entries("sys/mounts").items():
         if entry["type"] == "pki":
             settings += [(f"{mount}config/cluster", field, f"/v1/{mount[:-1]}") for field in ("path", "aia_path")]
@@ -214,7 +214,3 @@ def _move_urls(client: Client, old: str, new: str, *, keep: bool) -> Iterator[st
 
 def _read(client: Client, path: str) -> dict[str, Any]:
     return dict((client.read(path) or {}).get("data") or {})
-
-
-def _list(client: Client, path: str) -> list[str]:
-    return list(((client.list(path) or {}).get("data") or {}).get("keys", ()))

@@ -79,7 +79,7 @@ def wait_for_current_keys(client: Client) -> list[str]:
     Raises ClientError.
     """
     deadline = time.monotonic() + _TIMEOUT_SECONDS
-    names = ((client.list(f"{_SCHEDULES}/config") or {}).get("data") or {}).get("keys", [])
+    names = client.list_keys(f"{_SCHEDULES}/config")
     while True:
         statuses = {name: client.request_data("GET", f"{_SCHEDULES}/status/{name}") for name in names}
         names = [name for name, status in statuses.items() if status.get("lacks_current_keys")]

@@ -92,12 +92,12 @@ def replace(site: Site, client: Client) -> list[str]:
         *(
             f"The cert auth method in the namespace {printable(namespace)} and below it still accepts the old CA. If "
             "a role there has it, give that role the new one."
-            for namespace in _list(client, "sys/namespaces")
+            for namespace in client.list_keys("sys/namespaces")
         ),
         *(
             f"The role {printable(role)} names an old CA. To use the new one, run: "
             f"caveau patch {printable(shlex.quote(f'pki/roles/{role}'))} issuer_ref=default"
-            for role in _list(client, "pki/roles")
+            for role in client.list_keys("pki/roles")
             if client.request_data("GET", f"pki/roles/{role}")["issuer_ref"] != "default"
         ),
         *[
@@ -109,10 +109,6 @@ def replace(site: Site, client: Client) -> list[str]:
         'Renew the certificates that the old CA has issued, except those of "caveau sync". To list them, run: '
         "caveau list -detailed pki/certs/detailed",
     ]
-
-
-def _list(client: Client, path: str) -> list[str]:
-    return list(((client.list(path) or {}).get("data") or {}).get("keys", ()))
 
 
 def _replace_issuers(site: Site, client: Client, ca: dict[str, Any]) -> str:
