@@ -132,6 +132,7 @@ def _move_aside(directory: Path) -> Path:
     leaving.mkdir(mode=0o700, exist_ok=True)
     for moved in leaving.iterdir():  # a start after the interruption may have created empty files with these names
         (directory / moved.name).unlink(missing_ok=True)
+    sync_path(directory)  # a power cut must not keep the moves and lose their target
     _move_data(directory, leaving)
     target = leaving.rename(directory / f"{_PREFIX}{max(_numbers(directory), default=0) + 1}")
     sync_path(directory)

@@ -44,6 +44,7 @@ def _keep_orphaned_wal(location: Location) -> None:
     """Move the WAL of a missing database aside. SQLite would delete it when it creates the new database."""
     if has_wal(location.path):
         (directory := location.side_file(_ORPHANED_DIRECTORY_NAME)).mkdir(mode=0o700, exist_ok=True)
+        sync_path(directory.parent)
         wal_path(location.path).rename(wal_path(directory / location.path.name))
         sync_path(directory)
     # With a counter, a crash while the database is being created would look like damage.

@@ -232,7 +232,9 @@ class Wal:
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
                 name = segment_name(self._obsolete_segments[0])
-                if self._obsolete_segments[0] < self._erase_before and name in names:
+                if name not in self._disk.names():
+                    pass  # an earlier attempt has removed it, and then failed
+                elif self._obsolete_segments[0] < self._erase_before:
                     self._disk.remove(name)
                 elif self.retain(name):
                     pass
@@ -241,8 +243,8 @@ class Wal:
                     self._disk.rename(name, retired[-1][0])
                 else:
                     self._disk.remove(name)
-                self._obsolete_segments.popleft()
                 self._disk.sync()  # a file system need not store the removals in their order
+                self._obsolete_segments.popleft()
             for name, spare in retired:
                 self._disk.rename(name, spare)
         except OSError as error:

@@ -125,8 +125,9 @@ def test_segments_are_removed_in_the_background() -> None:
     assert [log_entry.index for log_entry in Wal(disk, SEGMENT_BYTES).open().entries][-50:] == [*range(150, 200)]
 
 
+@pytest.mark.parametrize("failed_operation", [None, 0, 1, 2, 3])
 @pytest.mark.parametrize("fate", ["recycled", "retained", "erased"])
-def test_a_power_cut_that_undoes_any_unsynced_removals_leaves_no_gap(fate):
+def test_a_power_cut_that_undoes_an_unsynced_removal_leaves_no_gap(fate, failed_operation):
     disk = SimulatedDisk()
     wal = filled(disk, 200)
     if fate == "retained":
@@ -142,12 +143,15 @@ def test_a_power_cut_that_undoes_any_unsynced_removals_leaves_no_gap(fate):
         for name in removed:
             cuts.append(cut := SimulatedDisk())
             cut.files = deepcopy({**disk.files, name: synced[name]})
+        sync()
         synced.clear()
         synced.update(disk.files)
-        sync()
 
-    disk.sync = cut_and_sync
+    disk.sync, disk.fail_after = cut_and_sync, failed_operation
     wal.compact(200)
+    disk.fail_after = None
+    wal.compact(200)
+    assert len([name for name in disk.files if name.endswith(".wal")]) == wal.segments
     assert len(cuts) > 3
     for cut in cuts:
         assert Wal(cut, SEGMENT_BYTES).open().entries[-1] == entry(200)
