@@ -227,14 +227,15 @@ class Wal:
         """Delete or recycle the obsolete segments. The oldest goes first, so that an interruption leaves no gap, which
         would look like corruption. Errors are only logged."""
         try:
+            # A file system need not store removals in their order, so at most one may be unsynced. An earlier attempt
+            # or process may have left one.
+            self._disk.sync()
             names = self._disk.names()
             free_names = [name for name in _SPARE_NAMES[self._preallocating :] if name not in names]
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
                 name = segment_name(self._obsolete_segments[0])
-                if name not in self._disk.names():
-                    pass  # an earlier attempt has removed it, and then failed
-                elif self._obsolete_segments[0] < self._erase_before:
+                if self._obsolete_segments[0] < self._erase_before and name in names:
                     self._disk.remove(name)
                 elif self.retain(name):
                     pass
@@ -243,8 +244,8 @@ class Wal:
                     self._disk.rename(name, retired[-1][0])
                 else:
                     self._disk.remove(name)
-                self._disk.sync()  # a file system need not store the removals in their order
                 self._obsolete_segments.popleft()
+                self._disk.sync()
             for name, spare in retired:
                 self._disk.rename(name, spare)
         except OSError as error:

@@ -125,9 +125,10 @@ def test_segments_are_removed_in_the_background() -> None:
     assert [log_entry.index for log_entry in Wal(disk, SEGMENT_BYTES).open().entries][-50:] == [*range(150, 200)]
 
 
-@pytest.mark.parametrize("failed_operation", [None, 0, 1, 2, 3])
+@pytest.mark.parametrize("is_reopened", [False, True])
+@pytest.mark.parametrize("failed_operation", [None, *range(5)])
 @pytest.mark.parametrize("fate", ["recycled", "retained", "erased"])
-def test_a_power_cut_that_undoes_an_unsynced_removal_leaves_no_gap(fate, failed_operation):
+def test_a_power_cut_that_undoes_an_unsynced_removal_leaves_no_gap(fate, failed_operation, is_reopened):
     disk = SimulatedDisk()
     wal = filled(disk, 200)
     if fate == "retained":
@@ -150,6 +151,10 @@ def test_a_power_cut_that_undoes_an_unsynced_removal_leaves_no_gap(fate, failed_
     disk.sync, disk.fail_after = cut_and_sync, failed_operation
     wal.compact(200)
     disk.fail_after = None
+    if is_reopened:
+        retain, wal = wal.retain, Wal(disk, SEGMENT_BYTES)
+        wal.open()
+        wal.retain = retain
     wal.compact(200)
     assert len([name for name in disk.files if name.endswith(".wal")]) == wal.segments
     assert len(cuts) > 3
