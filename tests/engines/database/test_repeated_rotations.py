@@ -77,7 +77,8 @@ SETTER = DatabaseAccount, "set_password"
 @pytest.fixture
 async def user(databases):
     """The user of the static role ``app``."""
-    await databases.sql(f"CREATE ROLE {(name := f'{databases.root}app')} LOGIN")
+    name = f"{databases.root}app"
+    await databases.sql(f"CREATE ROLE {name} LOGIN; GRANT {name} TO {databases.root} WITH ADMIN OPTION")
     await databases("update", "static-roles/app", db_name="pg", username=name, rotation_period="24h")
     return name
 
