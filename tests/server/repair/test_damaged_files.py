@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import sqlite3
+import struct
 from contextlib import asynccontextmanager, closing, suppress
 
 import orjson
@@ -31,6 +32,7 @@ from .test_damaged_entries import DENY, repair, verify
 pytestmark = pytest.mark.heavy
 
 PAGE_BYTES = 4096
+INTERIOR_PAGE = 2  # the first byte of such a page
 DENY_KEY = b"namespaces/root/sys/policy/deny"
 
 
@@ -100,6 +102,38 @@ async def test_a_damaged_key_in_a_neighboring_folder_prevents_no_unseal_and_no_r
     async with restarted_after(damage_lease, tmp_path) as (server, _):
         await server.call("update", "auth/token/revoke", {"token": (token := await server.token())})
         assert not await server.alive(token)
+
+
+def misdirect_search_for_mounts(content):
+    """Flip a bit in the secret's key with which every search starts: the middle one in the table's root page."""
+    kind, count = struct.unpack_from(">BxxH", content, PAGE_BYTES)
+    assert kind == INTERIOR_PAGE
+    cell = PAGE_BYTES + struct.unpack_from(f">{count}H", content, PAGE_BYTES + 12)[(count - 1) // 2]
+    position = content.index(b"t/logical/", cell, cell + 40)
+    return content[:position] + b"d" + content[position + 1 :]
+
+
+def hide_token_mount(content):
+    return content.replace(b"/core/auth/", b"/core/autj/")
+
+
+@pytest.mark.parametrize("change", [misdirect_search_for_mounts, hide_token_mount])
+async def test_mounts_that_a_damaged_key_hides_are_not_created_again(tmp_path, change):
+    def count_mounts():
+        with closing(sqlite3.connect(file)) as database:
+            return sum("/root/core/" in key for (key,) in database.execute("SELECT k FROM kv"))
+
+    async with on_disk("sqlite", tmp_path) as server:
+        for number in range(40):
+            await put(server, f"{number:02}", "1")
+    file = tmp_path / "caveau.sqlite3"
+    mounts = count_mounts()
+    await asyncio.to_thread(lambda: file.write_bytes(change(file.read_bytes())))
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys = server.keys
+        with pytest.raises(StorageDamaged, match="caveau operator"):
+            await restarted.unseal()
+    assert count_mounts() == mounts
 
 
 async def test_repair_gives_an_entry_its_key_back(tmp_path):
