@@ -58,9 +58,10 @@ NO_NAMESPACES = "core/no-namespaces"
 """Stores from before this entry do not have it, so for them it is unknown whether there were namespaces."""
 REPAIR_LOCK = "repair"
 """The ``unlock_key`` of a namespace that a repair has locked. No key has this hash."""
-# The mount tables count, because an overlooked mount is created again, without its settings such as the maximum TTL.
+# An overlooked mount or namespace can be created again, without its restrictions such as a maximum TTL or a lock.
 _RESTRICTING_KEY = re.compile(
-    r"core/(audit/device|quotas)/|namespaces/[^/]+/(core/(auth|mounts)/|identity/|sys/(policy|token/generation)/)"
+    r"core/(audit/device|namespaces|quotas)/"
+    r"|namespaces/[^/]+/(core/(auth|mounts)/|identity/|sys/(policy|token/generation)/)"
 )
 _ENGINE_KEY = re.compile(r"namespaces/[^/]+/(auth|logical)/[^/]+/")
 

@@ -136,6 +136,19 @@ async def test_mounts_that_a_damaged_key_hides_are_not_created_again(tmp_path, c
     assert count_mounts() == mounts
 
 
+async def test_a_namespace_that_a_damaged_key_hides_cannot_be_created_again(tmp_path):
+    async with on_disk("sqlite", tmp_path) as server:
+        await server.call("update", "sys/namespaces/team", {})
+    file = tmp_path / "caveau.sqlite3"
+    await asyncio.to_thread(
+        lambda: file.write_bytes(file.read_bytes().replace(b"core/namespaces/", b"core/namespacew/"))
+    )
+    async with on_disk("sqlite", tmp_path, start=False) as restarted:
+        restarted.keys = server.keys
+        with pytest.raises(StorageDamaged, match="caveau operator"):
+            await restarted.unseal()
+
+
 async def test_repair_gives_an_entry_its_key_back(tmp_path):
     async with restarted_after(flip_in_key(-1, 1), tmp_path) as (server, _):
         assert await verify(server) == ["policy denx"]
