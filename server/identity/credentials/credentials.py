@@ -551,7 +551,10 @@ KINDS: Final = (
         folder=MACHINE_CERTIFICATES,
     ),
     Kind("ID token or identity token", "An application with an authorization code, or a token with an entity"),
-    Kind("AppRole secret ID, or another certificate without a lease", "A token whose policies allow it"),
+    Kind(
+        "AppRole secret ID that the user generated, or another certificate without a lease",
+        "A token whose policies allow it",
+    ),
 )
 
 

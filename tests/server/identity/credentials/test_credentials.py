@@ -239,7 +239,7 @@ OBTAIN = {
     "Second factor: TOTP key, recovery code or passkey": User.second_factor,
     "Webhook": User.webhook,
     "ID token or identity token": User.id_token,
-    "AppRole secret ID, or another certificate without a lease": User.secret_id,
+    "AppRole secret ID that the user generated, or another certificate without a lease": User.secret_id,
 }
 
 
