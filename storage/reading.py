@@ -187,6 +187,9 @@ class DurableView:
         await self._check_position(key, key, exact=True)
         if self.restricts_access(key):
             self.require_intact_file()
+            if key.endswith("/"):  # A flipped bit can make a slash, so that a listing shows an entry as a folder.
+                for name in await self._physical.list(key, limit=1):
+                    await self.get(key + name)
 
     async def _check_deletion(self, key: str) -> None:
         """Raise StorageDamaged if deleting ``key`` may miss its entry because of damage."""

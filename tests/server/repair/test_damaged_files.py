@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import re
 import sqlite3
 import struct
 from contextlib import asynccontextmanager, closing, suppress
@@ -117,7 +118,11 @@ def hide_token_mount(content):
     return content.replace(b"/core/auth/", b"/core/autj/")
 
 
-@pytest.mark.parametrize("change", [misdirect_search_for_mounts, hide_token_mount])
+def turn_token_mount_into_folder(content):
+    return re.sub(rb"(/core/auth/\w+)-", rb"\1/", content)
+
+
+@pytest.mark.parametrize("change", [misdirect_search_for_mounts, hide_token_mount, turn_token_mount_into_folder])
 async def test_mounts_that_a_damaged_key_hides_are_not_created_again(tmp_path, change):
     def count_mounts():
         with closing(sqlite3.connect(file)) as database:
