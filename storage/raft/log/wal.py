@@ -195,6 +195,7 @@ class Wal:
         """Compact the log immediately, and return whether all segments from before ``begin_erasure`` are deleted."""
         self.compact(first_index)
         self._remove_obsolete()
+        self._disk.sync()  # its last sync may have failed
         return self.first_segment >= self._erase_before and not self._obsolete_segments
 
     def _raise_if_failed(self) -> None:

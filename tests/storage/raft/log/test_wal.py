@@ -4,6 +4,7 @@ import errno
 import random
 import stat
 from collections.abc import Callable
+from contextlib import suppress
 from copy import deepcopy
 from pathlib import Path
 from unittest.mock import Mock
@@ -160,6 +161,23 @@ def test_a_power_cut_that_undoes_an_unsynced_removal_leaves_no_gap(fate, failed_
     assert len(cuts) > 3
     for cut in cuts:
         assert Wal(cut, SEGMENT_BYTES).open().entries[-1] == entry(200)
+
+
+@pytest.mark.parametrize("failed_operation", range(8))
+def test_an_erasure_that_reports_success_survives_a_power_cut(failed_operation):
+    disk = SimulatedDisk()
+    wal = filled(disk, 30)
+    old = set(disk.files)
+    wal.begin_erasure()
+    wal.reset(entry(30))
+    wal.flush()
+    disk.fail_after, is_erased = failed_operation, False
+    with suppress(OSError):
+        is_erased = wal.finish_erasure(30)
+    disk.fail_after = None
+    assert is_erased or wal.finish_erasure(30)
+    disk.cut_power(Mock(random=lambda: 0))  # which undoes all unsynced removals
+    assert not old.intersection(disk.files)
 
 
 def test_segments_are_recycled_unless_they_are_oversized() -> None:
