@@ -55,17 +55,20 @@ class KeyErasure:
         # A leader may still be flushing its log on another thread, although it is paused.
         if not log.is_durable or self._engine.is_damaged or retention.awaited_snapshots:
             return False
+        index = state.checkpoint()
+        if not state.empty_wal():
+            return False
         if self._started_for != (rekey_id, log):
             log.wal.begin_erasure()
-            retention.set_base(None)  # a single node then takes a new snapshot to heal itself from
             self._started_for = rekey_id, log
-        index = state.checkpoint()
+        # Each attempt can remove log entries that a snapshot needs. A single node then takes a new one to heal from.
+        retention.set_base(None)
         if index == log.last_index:
             # The log must keep its last entry, and an idle node gets no other, so the entry moves to the new segment.
             # With later entries this would be unsafe: a crash in the middle of the move would lose them.
             log.wal.reset(log.entries[-1])
             log.wal.flush()
-        if not (log.wal.finish_erasure(index) and state.empty_wal()):
+        if not log.wal.finish_erasure(index):
             return False
         write_private(self._marker, rekey_id)
         return True

@@ -9,6 +9,7 @@ import pytest
 from caveau.server.cluster.key_erasure import ERASURE_MARKER, KeyErasure
 from caveau.server.seal.rekey import Rekey
 from caveau.server.seal.root_key import STORED_ROOT, WrongShares
+from caveau.storage.raft.log.retention import Base
 from caveau.storage.raft.log.wal import Wal
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.raft.state_machine.unseal_copy import UnsealCopy
@@ -94,6 +95,22 @@ async def test_the_erasure_leaves_the_log_alone_while_it_is_flushed(tmp_path):
 
         assert not await engine.while_paused(erase_during_flush)
         await eventually(lambda: engine.while_paused(partial(erasure._erase, b"rekey")))
+
+
+async def test_a_snapshot_from_between_two_attempts_does_not_count_as_an_exact_copy(tmp_path):
+    async with cluster(tmp_path, "a") as ((node,), _):
+        erase, engine = partial(KeyErasure(node.store)._erase, b"rekey"), node.cluster.engine
+        with patch.object(Wal, "finish_erasure", return_value=False) as last_step:
+
+            async def has_failed():
+                return not await engine.while_paused(erase) and last_step.called
+
+            await eventually(has_failed)
+        await asyncio.to_thread(engine.retention.set_base, Base("own.snap", "", engine.status.last_index, 0, 2))
+        assert engine.may_have_exact_copy
+        await node.cluster.write({"later": b"1"})
+        await eventually(lambda: engine.while_paused(erase))
+        assert not engine.may_have_exact_copy
 
 
 @pytest.mark.slow
