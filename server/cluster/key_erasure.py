@@ -61,13 +61,14 @@ class KeyErasure:
         if self._started_for != (rekey_id, log):
             log.wal.begin_erasure()
             self._started_for = rekey_id, log
-        # Each attempt can remove log entries that a snapshot needs. A single node then takes a new one to heal from.
-        retention.set_base(None)
-        if index == log.last_index:
-            # The log must keep its last entry, and an idle node gets no other, so the entry moves to the new segment.
-            # With later entries this would be unsafe: a crash in the middle of the move would lose them.
-            log.wal.reset(log.entries[-1])
-            log.wal.flush()
+        # A snapshot may have been taken since the last attempt.
+        if log.wal.must_erase(log.wal.first_segment) or (retention.base and log.wal.must_erase(retention.base.segment)):
+            retention.set_base(None)  # a single node then takes a new snapshot to heal itself from
+            if index == log.last_index:
+                # The log must keep its last entry, and an idle node gets no other, so the entry moves to the new
+                # segment. With later entries this would be unsafe: a crash in the middle of the move would lose them.
+                log.wal.reset(log.entries[-1])
+                log.wal.flush()
         if not log.wal.finish_erasure(index):
             return False
         write_private(self._marker, rekey_id)

@@ -191,12 +191,16 @@ class Wal:
         self.flush()
         self._erase_before = self._segment_number
 
+    def must_erase(self, segment: int) -> bool:
+        """Return whether a segment is from before ``begin_erasure``."""
+        return segment < self._erase_before
+
     def finish_erasure(self, first_index: int) -> bool:
         """Compact the log immediately, and return whether all segments from before ``begin_erasure`` are deleted."""
         self.compact(first_index)
         self._remove_obsolete()
         self._disk.sync()  # its last sync may have failed
-        return self.first_segment >= self._erase_before and not self._obsolete_segments
+        return not self.must_erase(self.first_segment) and not self._obsolete_segments
 
     def _raise_if_failed(self) -> None:
         """Raise StoreError if a flush has failed. Its cause shows whether the disk is merely full."""
@@ -236,7 +240,7 @@ class Wal:
             retired: list[tuple[str, str]] = []
             while self._obsolete_segments:
                 name = segment_name(self._obsolete_segments[0])
-                if self._obsolete_segments[0] < self._erase_before and name in names:
+                if self.must_erase(self._obsolete_segments[0]) and name in names:
                     self._disk.remove(name)
                 elif self.retain(name):
                     pass

@@ -97,20 +97,20 @@ async def test_the_erasure_leaves_the_log_alone_while_it_is_flushed(tmp_path):
         await eventually(lambda: engine.while_paused(partial(erasure._erase, b"rekey")))
 
 
-async def test_a_snapshot_from_between_two_attempts_does_not_count_as_an_exact_copy(tmp_path):
+@pytest.mark.parametrize(("segment", "is_kept"), [(1, False), (2, True)])
+async def test_a_snapshot_from_between_two_attempts_is_kept_only_with_its_log(tmp_path, segment, is_kept):
     async with cluster(tmp_path, "a") as ((node,), _):
         erase, engine = partial(KeyErasure(node.store)._erase, b"rekey"), node.cluster.engine
-        with patch.object(Wal, "finish_erasure", return_value=False) as last_step:
+        with patch.object(Wal, "_remove_obsolete") as step:
 
             async def has_failed():
-                return not await engine.while_paused(erase) and last_step.called
+                return not await engine.while_paused(erase) and step.called
 
             await eventually(has_failed)
-        await asyncio.to_thread(engine.retention.set_base, Base("own.snap", "", engine.status.last_index, 0, 2))
-        assert engine.may_have_exact_copy
+        await asyncio.to_thread(engine.retention.set_base, Base("own.snap", "", engine.status.last_index, 0, segment))
         await node.cluster.write({"later": b"1"})
         await eventually(lambda: engine.while_paused(erase))
-        assert not engine.may_have_exact_copy
+        assert engine.may_have_exact_copy == is_kept
 
 
 @pytest.mark.slow
