@@ -8,6 +8,7 @@ from contextlib import closing, suppress
 from dataclasses import dataclass, replace
 
 from caveau.common.errors import CaveauError
+from caveau.server.mounts.layout import ENTITY_INDEX_KEY
 from caveau.server.repair.stopped.run import Declined
 from caveau.server.seal.generate_root import decode_token
 from caveau.storage.barrier import ROOT
@@ -132,7 +133,8 @@ def repair_running(model, location, damage, has_snapshot):
                 stored = await store.get(key)
                 is_revoked = stored is None and "revoked" in actions.values()  # with the token that it belongs to
                 is_kept = stored == value or base64.b64encode(value) in saved
-                assert is_kept or is_revoked or key == ROOT, f"no copy of {key} was kept"
+                # Both are derived from other data, and the repair of any entry deletes the second.
+                assert is_kept or is_revoked or key in (ROOT, ENTITY_INDEX_KEY), f"no copy of {key} was kept"
             has_alarm = server.core.storage_health.has("lost_writes")
             await server.seal()  # so that nothing comes from a cache
             await server.unseal()
