@@ -365,7 +365,9 @@ class MountTable:
             deletions.add(txn, entry.uuid, folder, path, entry.type, until=until, entry=retained_entry)
             if seconds:
                 self._expiry.add(txn, until, KIND, entry.uuid)
-            return self._revocations.revoke_mount_tokens(txn, entry.point) if entry.table == "auth" else None
+            # A login that finished during ``_revoke_logins`` has a creation time in the millisecond after that cutoff.
+            cutoff = self._shared.clock.time() + 0.002
+            return self._revocations.revoke_mount_tokens(txn, entry.point, cutoff) if entry.table == "auth" else None
 
         delete_tokens = await self._store.run(remove_entry)
         done = delete_tokens is None or await delete_tokens()

@@ -249,7 +249,6 @@ class DisabledMounts:
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._cutoffs_ms: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
-        self._last_creation_time = 0.0
 
     def __bool__(self) -> bool:
         return bool(self._cutoffs_ms)
@@ -268,10 +267,6 @@ class DisabledMounts:
 
         A new mount at the same point can issue tokens immediately.
         """
-        # A token can be slightly ahead of the clock, for example after ``adjust_creation_time``. One that is further
-        # ahead needs no later cutoff.
-        if now < self._last_creation_time <= now + _CUTOFF_TOLERANCE_SECONDS:
-            now = self._last_creation_time
         until = max(int(now * 1000), self._cutoffs_ms.get(namespace.id, {}).get(point, 0) + 1)
         view.put(self._key(namespace, point), b"%d" % until)
         on_commit(view, lambda: self._cutoffs_ms.setdefault(namespace.id, {}).update({point: until}))
@@ -297,12 +292,10 @@ class DisabledMounts:
 
     def adjust_creation_time(self, token: TokenEntry) -> TokenEntry:
         """Move a new token's creation time past the cutoff of a former mount at its path, in case the clock was set
-        back. Every new service token must pass through here, so that the next cutoff covers it.
+        back.
         """
-        if self._cutoffs_ms and int(token.creation_time * 1000) <= (last := self._cutoff_ms(token)):
-            token = token._replace(creation_time=(last + 1.5) / 1000)
-        self._last_creation_time = max(self._last_creation_time, token.creation_time)
-        return token
+        last = self._cutoff_ms(token)
+        return token._replace(creation_time=(last + 1.5) / 1000) if int(token.creation_time * 1000) <= last else token
 
     def _cutoff_ms(self, token: TokenEntry) -> int:
         """Return the latest cutoff in milliseconds of the disabled mounts for the token's path, or -1 if there is

@@ -330,7 +330,8 @@ class TokenStore:
         if not random and await view.get(storage_key) is not None:
             raise InvalidRequest("cannot create a token with a duplicate ID")
         entry = TokenEntry(self._accessors.from_key(key), *entry[1:-1], key)
-        entry = self.disabled.adjust_creation_time(entry)
+        if self.disabled:
+            entry = self.disabled.adjust_creation_time(entry)
         self._add(view, entry, prefix)
         self._creations.observe(perf_counter() - began)
         if "root" in entry.policies:

@@ -208,3 +208,42 @@ async def test_a_repeated_disable_waits_until_the_tokens_are_revoked(monkeypatch
     await second
     with pytest.raises(PermissionDenied):
         await server.call("read", "auth/token/lookup-self", token=token)
+
+
+async def test_a_login_that_finishes_while_its_mount_is_disabled_is_revoked(server):
+    """The clock stands still, so everything happens within one millisecond."""
+
+    async def enable():
+        await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+        await server.call("update", "auth/userpass/users/ann", {"password": "secret"})
+
+    async def log_in():
+        response = await server.call("update", "auth/userpass/login/ann", {"password": "secret"}, "")
+        return response.auth["client_token"]
+
+    async def authenticate_slowly(*arguments):
+        user = await authenticate(*arguments)
+        has_started.set()
+        await may_finish.wait()
+        return user
+
+    async def finish_login(*_):
+        may_finish.set()
+        await login
+
+    await enable()
+    engine, has_started, may_finish = server.tenant.router["auth/userpass/"].engine, asyncio.Event(), asyncio.Event()
+    authenticate = engine._authenticate
+    with (
+        patch.object(engine, "_authenticate", authenticate_slowly),
+        patch.object(server.tenant.mounts, "_revoke_credentials", finish_login),
+    ):
+        login = asyncio.create_task(log_in())
+        await has_started.wait()
+        await server.call("delete", "sys/auth/userpass")
+    assert not await server.alive(await login)
+    await enable()
+    token = await log_in()
+    server.clock.advance(1)
+    await server.reap()
+    assert await server.alive(token)

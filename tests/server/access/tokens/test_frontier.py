@@ -197,24 +197,6 @@ async def test_a_mount_that_is_disabled_again_stays_so_until_its_last_tokens_are
     assert await bare.lookup(text) is None
 
 
-async def test_a_second_revocation_in_the_same_millisecond_covers_a_login_during_the_first(bare):
-    disabled, now = bare.tokens.disabled, bare.clock.time()
-    first = await bare.write(disabled.add, ROOT, "auth/a/", now)
-    _, text = await bare.create(path="auth/a/login")
-    await bare.write(disabled.remove, ROOT, "auth/a/", first)
-    await bare.write(disabled.add, ROOT, "auth/a/", now)
-    assert await bare.lookup(text) is None
-
-
-@pytest.mark.parametrize("setback", [0.002, 1, 5, 6, 3600])
-async def test_a_revocation_after_the_clock_was_set_back_covers_only_earlier_tokens(bare, setback):
-    _, earlier = await bare.create(path="auth/a/login")
-    bare.clock.step(-setback)
-    await bare.write(bare.tokens.disabled.add, ROOT, "auth/a/", bare.clock.time())
-    _, later = await bare.create(path="auth/a/login")
-    assert [bool(await bare.lookup(text)) for text in (earlier, later)] == [False, True]
-
-
 async def test_the_disabled_mounts_of_a_deleted_namespace_are_removed(bare):
     disabled = bare.tokens.disabled
     await bare.write(disabled.add, TEAM, "auth/a/", bare.clock.time())
