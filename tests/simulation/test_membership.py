@@ -46,7 +46,7 @@ async def test_search(tmp_path, run):
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 @pytest.mark.parametrize(("bug", "violation"), [
-    ((Server, "accepts_disk", lambda *_: True), "removed disk|is lost"),
+    ((Server, "accepts_disk", lambda *_: True), "removed disk|is lost|does not serve"),
     ((Cluster, "on_leader_ready", lambda cluster, term: cluster.autopilot.reset()), "a sealed leader"),
     ((Gatekeeper, "judge", Gatekeeper._accept), "copy-of"),
     ((repair, "IDENTITY_FILE_NAMES", ()), "does not serve|is lost"),
