@@ -196,7 +196,12 @@ def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path
 
 def reviewed(compose: Compose, state: State, result: Survey) -> State:
     """Drop the notes that a rollback has ended, add the services that wait for a noted job, and record the proofs."""
-    model, own, notes = result.model, list(filter(compose.is_local, result.containers)), state.notes
+    model, own = result.model, list(filter(compose.is_local, result.containers))
+    # A note without a hash is from a change whose effect was unknown. An equal hash does not rule out an old copy.
+    unknown = {note.key for note in state.notes if not (note.is_hash or note.is_forced)}
+    copying = [each for each in own if each.id in unknown and model.may_copy(each.service, state.names)]
+    state = with_forced_notes(state, copying)
+    notes = state.notes
     for container in own:
         ended = [note for note in notes_on(container, notes) if _has_ended(note, container, result)]
         notes = [note for note in notes if note not in ended]

@@ -176,6 +176,24 @@ def test_a_link_on_the_default_bridge_leads_to_the_new_container(host, start, us
     assert (inside("db"), f"sql {inside('db', 'hostname')}" in inside("web", "cat /etc/hosts")) == ("hunter2", True)
 
 
+def test_a_change_while_the_compose_file_is_invalid_reaches_only_the_containers_with_copies(host):
+    copy = [{"source": "inline", "target": "/pw"}]
+    write_project(
+        {"db": service(secrets=["variable"]), "web": service(configs=copy), "dns": service()},
+        secrets={"variable": {"environment": "PW"}},
+        configs={"inline": {"content": "${PW}"}},
+    )
+    docker("compose", "up", "-d")
+    host.sync("add", "secret/nas/app")
+    before, text = running(), Path("compose.yaml").read_text()
+    Path("compose.yaml").write_text("{")
+    host.rotate("hunter2")
+    host.sync(code=2)
+    Path("compose.yaml").write_text(text)
+    host.sync()
+    assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
+
+
 @pytest.mark.long
 def test_a_job_runs_again_although_its_container_was_removed(host, start):
     shared, rule = {"volumes": ["./out:/out"]}, {"job": {"condition": "service_completed_successfully"}}
@@ -222,7 +240,8 @@ def test_an_update_that_release_0_8_began_is_completed(host, start, step):
     before = start(DB_AND_WEB | {"dns": service()})
     host.rotate("hunter2")
     python = released.python(released.installed(released.V0_8))
-    assert subprocess.run([*python, "-P", "-c", KILLED_SYNC, step]).returncode < 0
+    program = KILLED_SYNC.replace("caveau.delivery.", "caveau.agent.program.")
+    assert subprocess.run([*python, "-P", "-c", program, step]).returncode < 0
     assert "notes" not in json.loads(Record.all()[0].path.read_text())
     host.sync()
     assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
