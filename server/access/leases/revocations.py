@@ -314,7 +314,8 @@ class Revocations:
         """
         now, name = until or self._clock.time(), escape(prefix)
         self._expiry.add(view, now, PREFIX_LEASES_KIND, name)
-        due = DueEntry(self._expiry.key(now, PREFIX_LEASES_KIND, name), PREFIX_LEASES_KIND, name, now)
+        when = int(now * 1000) / 1000  # as the index stores it
+        due = DueEntry(self._expiry.key(now, PREFIX_LEASES_KIND, name), PREFIX_LEASES_KIND, name, when)
         return partial(self._expire_under_prefix, due)
 
     # Expiry handlers
@@ -380,14 +381,14 @@ class Revocations:
             issued_at = (
                 0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
             )
-            if was_issued_before(issued_at, round(due.when * 1000), self._clock.time()):
+            if was_issued_before(issued_at, cutoff_ms, self._clock.time()):
                 await self._revoke_or_reschedule(id_)
 
         async def finish(txn: Transaction) -> None:
             txn.delete(due.key)
-            await self._tokens.disabled.remove(txn, self._namespace, folder, due.when)
+            await self._tokens.disabled.remove(txn, self._namespace, folder, cutoff_ms)
 
-        folder = _with_trailing_slash(unescape(due.id))
+        folder, cutoff_ms = _with_trailing_slash(unescape(due.id)), round(due.when * 1000)
         await self._run_steps(due, self._leases.index.walk(folder), revoke_one)
         await self._store.run(finish)
 

@@ -263,7 +263,7 @@ class DisabledMounts:
         self._cutoffs_ms = cutoffs
 
     def add(self, view: View, namespace: Namespace, point: str, now: float) -> float:
-        """Invalidate all tokens that the mount at ``point`` has issued, and return the cutoff time for ``remove``.
+        """Invalidate all tokens that the mount at ``point`` has issued, and return the cutoff time in seconds.
 
         A new mount at the same point can issue tokens immediately.
         """
@@ -272,10 +272,10 @@ class DisabledMounts:
         on_commit(view, lambda: self._cutoffs_ms.setdefault(namespace.id, {}).update({point: until}))
         return (until + 0.5) / 1000
 
-    async def remove(self, txn: Transaction, namespace: Namespace, point: str, until: float) -> None:
+    async def remove(self, txn: Transaction, namespace: Namespace, point: str, cutoff_ms: int) -> None:
         """Drop the record of a disabled mount once its tokens are deleted."""
         key = self._key(namespace, point)
-        if await txn.get(key) == b"%d" % int(until * 1000):  # otherwise another mount was disabled there
+        if await txn.get(key) == b"%d" % cutoff_ms:  # otherwise another mount was disabled there
             txn.delete(key)
             txn.on_commit(lambda: self._drop(namespace.id, point))
 

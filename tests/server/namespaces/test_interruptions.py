@@ -16,6 +16,7 @@ from caveau.common.errors import (
     StoreUnreachable,
     Unavailable,
 )
+from caveau.server.access.leases.revocations import Revocations
 from caveau.server.mounts.layout import NAMESPACES
 from caveau.server.mounts.mounts import MountEntry
 from caveau.server.namespaces.intents import IntentEntry
@@ -247,3 +248,25 @@ async def test_a_login_that_finishes_while_its_mount_is_disabled_is_revoked(serv
     server.clock.advance(1)
     await server.reap()
     assert await server.alive(token)
+
+
+@pytest.mark.parametrize("seconds", [1, 1.001])  # an even and an odd millisecond
+async def test_a_new_mount_keeps_its_tokens_while_those_of_the_disabled_one_are_deleted(server, seconds):
+    async def enable_and_log_in():
+        await server.call("update", "sys/auth/userpass", {"type": "userpass"})
+        await server.call("update", "auth/userpass/users/ann", {"password": "secret"})
+        response = await server.call("update", "auth/userpass/login/ann", {"password": "secret"}, "")
+        tokens.append(response.auth["client_token"])
+
+    async def delete_late(*arguments):
+        if next(is_removed):
+            await enable_and_log_in()
+        await delete(*arguments)
+
+    tokens, delete = [], Revocations._expire_under_prefix
+    is_removed = iter([False, True])  # The tokens are deleted before and after the mount's entry.
+    await enable_and_log_in()
+    server.clock.advance(seconds)
+    with patch.object(Revocations, "_expire_under_prefix", delete_late):
+        await server.call("delete", "sys/auth/userpass")
+    assert [bool(await server.alive(token)) for token in tokens] == [False, True]

@@ -181,7 +181,7 @@ async def test_a_disabled_mount_covers_its_service_tokens_and_their_descendants(
     assert all([await bare.lookup(token) for token in valid])
     for server in (bare, standby, restarted):
         assert [bool(await server.lookup(token)) for token in [*invalid, text]] == [False, False, True]
-    await bare.write(disabled.remove, namespace, "auth/a.b/", until)
+    await bare.write(disabled.remove, namespace, "auth/a.b/", int(until * 1000))
     assert (bare.stored(DISABLED_MOUNTS_PREFIX), bare.tokens.is_revoking) == ({}, False)
 
 
@@ -191,9 +191,9 @@ async def test_a_mount_that_is_disabled_again_stays_so_until_its_last_tokens_are
     _, text = await bare.create(path="auth/a/login")
     second = await bare.write(disabled.add, ROOT, "auth/a/", now)
     assert second == pytest.approx(first + 0.001, abs=1e-6)
-    await bare.write(disabled.remove, ROOT, "auth/a/", first)
+    await bare.write(disabled.remove, ROOT, "auth/a/", int(first * 1000))
     other = await bare.write(disabled.add, ROOT, "auth/b/", now)
-    await bare.write(disabled.remove, ROOT, "auth/b/", other)
+    await bare.write(disabled.remove, ROOT, "auth/b/", int(other * 1000))
     assert await bare.lookup(text) is None
 
 
@@ -211,7 +211,7 @@ async def test_a_namespace_can_be_deleted_while_its_disabled_mount_is_being_fini
     until = await bare.write(disabled.add, TEAM, "auth/a/", bare.clock.time())
 
     async def both(txn):
-        await disabled.remove(txn, TEAM, "auth/a/", until)
+        await disabled.remove(txn, TEAM, "auth/a/", int(until * 1000))
         disabled.drop_namespace(txn, TEAM)
 
     await bare.store.run(both)
