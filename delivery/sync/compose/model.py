@@ -177,11 +177,8 @@ class Model(NamedTuple):
         """Return whether Compose copies one of these variables into a service's containers as a file."""
         return any(resource.get("environment") in variables for resource in self._resources(name, "secrets", "configs"))
 
-    def may_copy(self, name: str, variables: Collection[str]) -> bool:
-        """Like ``has_secret_of``, but also count inline content, in which the variables are already substituted."""
-        return self.has_secret_of(name, variables) or any(
-            "content" in each for each in self._resources(name, "configs")
-        )
+    def inline_contents_of(self, name: str) -> list[str]:
+        return [resource["content"] for resource in self._resources(name, "configs") if "content" in resource]
 
     def env_files_of(self, name: str) -> list[str]:
         """Return a service's ``env_file`` entries, which only the model as written has."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ from .proof import Survey, files_read, has_same_files
 from .settings import MIN_SEARCHED_LENGTH
 
 _ABSENCE_SECONDS = 3600  # An updater removes a container before it creates the copy.
+_REFERENCE = re.compile(r"\$\$|\$\{?(\w+)")  # "$$" is a literal dollar sign.
 
 
 def notes_on(container: Container, notes: Iterable[Note]) -> list[Note]:
@@ -153,7 +155,7 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
         return model.has_secret_of(container.service, update.variables)
 
     def mounts_change(container: Container) -> bool:
-        if not (container.is_active or model.waiters_of(container.service)):
+        if model.config and not (container.is_active or model.waiters_of(container.service)):
             return False  # Its next start mounts the new file.
         return any(
             model.mounts(container, path, ignored_above=compose.project.directory if path in read_by_compose else None)
@@ -194,14 +196,27 @@ def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path
     return any(word in text for text in texts for word in (*variables, *(path.name for path in paths)))
 
 
+def note_copies(compose: Compose, state: State, result: Survey) -> State:
+    """Force the notes from a change whose effect was unknown, if Compose has copied one of its variables.
+
+    Such a note would otherwise end when the container's hash matches, although that does not cover the copy.
+    """
+    model, variables = result.model, state.update.variables
+    unknown = {note.key for note in state.notes if not (note.is_hash or note.is_forced)}
+    candidates = [each for each in result.containers if each.id in unknown and variables]
+    inline = {each.service for each in candidates if model.inline_contents_of(each.service)}
+    if inline:
+        with suppress(ProjectError):  # Any content may then have the value.
+            written = compose.model_as_written()
+            texts = {name: "\n".join(written.inline_contents_of(name)) for name in inline}
+            inline = {name for name, text in texts.items() if set(_REFERENCE.findall(text)).intersection(variables)}
+    copying = [each for each in candidates if each.service in inline or model.has_secret_of(each.service, variables)]
+    return with_forced_notes(state, copying)
+
+
 def reviewed(compose: Compose, state: State, result: Survey) -> State:
     """Drop the notes that a rollback has ended, add the services that wait for a noted job, and record the proofs."""
-    model, own = result.model, list(filter(compose.is_local, result.containers))
-    # A note without a hash is from a change whose effect was unknown. An equal hash does not rule out an old copy.
-    unknown = {note.key for note in state.notes if not (note.is_hash or note.is_forced)}
-    copying = [each for each in own if each.id in unknown and model.may_copy(each.service, state.names)]
-    state = with_forced_notes(state, copying)
-    notes = state.notes
+    model, own, notes = result.model, list(filter(compose.is_local, result.containers)), state.notes
     for container in own:
         ended = [note for note in notes_on(container, notes) if _has_ended(note, container, result)]
         notes = [note for note in notes if note not in ended]

@@ -55,9 +55,9 @@ class Survey(NamedTuple):
     edited_resources: Collection[str] = ()  # the IDs of those with a network or volume that "up" would replace
 
     @classmethod
-    def of_strays(cls, strays: list[Container], obstacle: Obstacle) -> Survey:
-        """Describe containers from the project's directory that its command does not reach."""
-        return cls(strays, Model({}), strays, set(), set(), dict.fromkeys(_ids(strays), obstacle))
+    def of_strays(cls, containers: list[Container], strays: list[Container], obstacle: Obstacle) -> Survey:
+        """Describe the active containers from the project's directory that its command does not reach."""
+        return cls(containers, Model({}), strays, set(), set(), dict.fromkeys(_ids(strays), obstacle))
 
     def services_by_obstacle(self, containers: Sequence[Container]) -> dict[Obstacle, list[str]]:
         obstacles = sorted({self.obstacles[each.id] for each in containers if each.id in self.obstacles})
@@ -103,10 +103,11 @@ def survey(compose: Compose, state: State) -> Survey:
     except ProjectError as error:
         if not (strays := compose.started_here()):
             raise
-        return Survey.of_strays(strays, Obstacle("compose", str(error)))
+        local = list(filter(compose.is_local, compose.on_host()))  # The stopped ones need notes too.
+        return Survey.of_strays(local, strays, Obstacle("compose", str(error)))
     wanted = _wanted(compose, state, containers, model)
     if not wanted and (strays := [each for each in compose.started_here() if each.id not in _ids(containers)]):
-        return Survey.of_strays(strays, _other_options(compose, strays[0]))
+        return Survey.of_strays(strays, strays, _other_options(compose, strays[0]))
 
     holds = state.proof.basis == basis_of(compose, {})
 

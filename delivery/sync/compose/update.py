@@ -12,7 +12,15 @@ from ..state import State, Update
 from . import advice
 from .client import Compose
 from .model import Container, reachable, services_of
-from .notes import note_changes, note_missed_outsiders, notes_on, reviewed, with_forced_notes, without_restarted
+from .notes import (
+    note_changes,
+    note_copies,
+    note_missed_outsiders,
+    notes_on,
+    reviewed,
+    with_forced_notes,
+    without_restarted,
+)
 from .proof import Survey, survey
 
 WATCH_SECONDS = 5  # "up -d" succeeds even if a service rejects its new value and exits.
@@ -48,6 +56,7 @@ def _with_notes(compose: Compose, state: State, result: Survey) -> State:
     if update.is_unassigned(state.notes):
         state = note_changes(compose, state, result)
         state = state._replace(notes=[*state.notes, *note_missed_outsiders(compose, state, result)])
+    state = note_copies(compose, state, result)
     state = reviewed(compose, without_restarted(compose, state, result.containers), result)
     created = services_of(container for container in result.wanted if container.state == "created")
     starting = created if update.starts_created else sorted({*update.starting} & {*services_of(result.wanted)})
@@ -58,7 +67,8 @@ def _with_notes(compose: Compose, state: State, result: Survey) -> State:
 def _progress(state: State, result: Survey, starting: Sequence[str]) -> Update:
     noted = {each.id: own for each in result.containers if (own := notes_on(each, state.notes))}
     forced = [key for key, notes in noted.items() if any(not note.is_hash for note in notes)]
-    return Update(outdated=list(noted), forced=forced, starting=starting)
+    variables = () if result.model.config else state.update.variables  # Only the model tells who has a copy.
+    return Update(variables=variables, outdated=list(noted), forced=forced, starting=starting)
 
 
 def _members(result: Survey, services: Collection[str]) -> list[Container]:

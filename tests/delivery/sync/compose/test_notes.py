@@ -24,6 +24,7 @@ from caveau.tests.delivery.sync.compose.conftest import (
     inside,
     running,
     service,
+    sync_without_docker,
     update_like_watchtower,
     write_project,
 )
@@ -176,22 +177,62 @@ def test_a_link_on_the_default_bridge_leads_to_the_new_container(host, start, us
     assert (inside("db"), f"sql {inside('db', 'hostname')}" in inside("web", "cat /etc/hosts")) == ("hunter2", True)
 
 
-def test_a_change_while_the_compose_file_is_invalid_reaches_only_the_containers_with_copies(host):
-    copy = [{"source": "inline", "target": "/pw"}]
-    write_project(
-        {"db": service(secrets=["variable"]), "web": service(configs=copy), "dns": service()},
-        secrets={"variable": {"environment": "PW"}},
-        configs={"inline": {"content": "${PW}"}},
-    )
-    docker("compose", "up", "-d")
-    host.sync("add", "secret/nas/app")
-    before, text = running(), Path("compose.yaml").read_text()
+def rotate_while_invalid(host):
+    text = Path("compose.yaml").read_text()
     Path("compose.yaml").write_text("{")
     host.rotate("hunter2")
     host.sync(code=2)
+    host.sync(code=2)
     Path("compose.yaml").write_text(text)
+
+
+def rotate_without_docker(host):
+    host.rotate("hunter2")
+    sync_without_docker(host)
+
+
+@pytest.mark.parametrize("rotate", [rotate_while_invalid, pytest.param(rotate_without_docker, marks=pytest.mark.long)])
+def test_a_change_with_an_unknown_effect_reaches_only_the_containers_with_copies(host, rotate):
+    write_project(
+        {
+            "db": service(secrets=["variable"]),
+            "web": service(configs=[{"source": "inline", "target": "/pw"}]),
+            "dns": service(configs=["constant"]),
+        },
+        secrets={"variable": {"environment": "PW"}},
+        configs={"inline": {"content": "${PW}"}, "constant": {"content": "listen 80 $$PW"}},
+    )
+    docker("compose", "up", "-d")
+    host.sync("add", "secret/nas/app")
+    before = running()
+    rotate(host)
     host.sync()
     assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
+
+
+@pytest.mark.long
+def test_a_change_while_the_compose_file_is_invalid_reaches_stopped_containers_and_finished_jobs(host):
+    shared, rule = {"volumes": ["./out:/out"]}, {"job": {"condition": "service_completed_successfully"}}
+    job = service(secrets=["variable"], command=["sh", "-c", "sleep 1; cat /run/secrets/variable >/out/pw"], **shared)
+    write_project(
+        {
+            "job": job,
+            "web": service(depends_on=rule),
+            "db": service(secrets=["variable"]),
+            "dns": service(**USES_PASSWORD),
+        },
+        secrets={"variable": {"environment": "PW"}},
+    )
+    docker("compose", "up", "-d")
+    host.sync("add", "secret/nas/app")
+    stopped = running()["db"], running()["dns"]
+    docker("stop", *stopped)
+    rotate_while_invalid(host)
+    host.sync()
+    assert Path("out/pw").read_text() == "hunter2"
+    docker("start", *stopped)
+    host.sync()
+    assert (inside("db"), inside("dns")) == ("hunter2", "hunter2")
 
 
 @pytest.mark.long
