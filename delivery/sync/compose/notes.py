@@ -14,11 +14,12 @@ from ..project import FILE_NAME
 from ..state import Note, State, digest
 from .client import Compose
 from .copies import MIN_UNIQUE_LENGTH
-from .model import Container, real_paths, services_of
-from .proof import Survey, files_read, has_same_files
+from .model import Container, reachable, real_paths, services_of
+from .proof import Survey, files_read, has_same_files, texts_read
 from .settings import MIN_SEARCHED_LENGTH
 
 _ABSENCE_SECONDS = 3600  # An updater removes a container before it creates the copy.
+_ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=(.*)", re.MULTILINE)
 _REFERENCE = re.compile(r"\$\$|\$\{?(\w+)")  # "$$" is a literal dollar sign.
 
 
@@ -146,13 +147,13 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
     forced, mounting = list[Container](), list[Container]()
     paths = [compose.project.directory / path for path in update.paths]
     env_files = real_paths(compose.project.directory / file.path for file in compose.project.files if file.is_env)
-    read_by_compose = env_files & files_read(compose)
+    read_by_compose, variables = env_files & files_read(compose), _with_derived(compose, update.variables)
 
     def has_copied_change(container: Container, before: Sequence[str]) -> bool:
         """Compose copies some secrets into a container when it creates it. Its hash does not cover them."""
         if before and model.config and before[1] != model.digests(container.service)[1]:
             return True
-        return model.has_secret_of(container.service, update.variables)
+        return model.has_secret_of(container.service, variables)
 
     def mounts_change(container: Container) -> bool:
         if model.config and not (container.is_active or model.waiters_of(container.service)):
@@ -167,12 +168,12 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
             continue  # In an update that 0.8.0 stored, this container is already replaced.
         before = state.proof.digests.get(container.id, [])
         has_origin = any(note.origin for note in notes_on(container, notes))
-        was_forced = container.id in update.forced and container.id not in state.start_times
+        was_forced = container.id in update.forced and not notes_on(container, state.notes)
         if was_forced or has_copied_change(container, before):
             forced.append(container)
         elif mounts_change(container):
             mounting.append(container)
-        if not (before and model.config) or _may_use_change(compose, container, paths, update.variables):
+        if not (before and model.config) or _may_use_change(compose, container, paths, variables):
             notes.append(_note(container, by_hash=False))  # Only a new container is known to have the change.
         elif before[0] != model.digests(container.service)[0] and not has_origin:
             notes.append(_note(container, by_hash=True)._replace(origin=before[0]))
@@ -183,7 +184,7 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
     return with_forced_notes(_with_mount_notes(state._replace(notes=notes), mounting), forced)
 
 
-def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path], variables: Sequence[str]) -> bool:
+def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path], variables: Collection[str]) -> bool:
     """A container that was started with other files may use the change in a way that the model does not show."""
     if has_same_files(compose, container):
         return False
@@ -201,7 +202,7 @@ def note_copies(compose: Compose, state: State, result: Survey) -> State:
 
     Such a note would otherwise end when the container's hash matches, although that does not cover the copy.
     """
-    model, variables = result.model, state.update.variables
+    model, variables = result.model, _with_derived(compose, state.update.variables)
     unknown = {note.key for note in state.notes if not (note.is_hash or note.is_forced)}
     candidates = [each for each in result.containers if each.id in unknown and variables]
     inline = {each.service for each in candidates if model.inline_contents_of(each.service)}
@@ -212,6 +213,13 @@ def note_copies(compose: Compose, state: State, result: Survey) -> State:
             inline = {name for name, text in texts.items() if set(_REFERENCE.findall(text)).intersection(variables)}
     copying = [each for each in candidates if each.service in inline or model.has_secret_of(each.service, variables)]
     return with_forced_notes(state, copying)
+
+
+def _with_derived(compose: Compose, variables: Collection[str]) -> set[str]:
+    """Add the variables that an env file builds from these, such as a URL that contains a password."""
+    text = b"\n".join(texts_read(compose, {}).values()).decode(errors="replace")
+    references = [(name, _REFERENCE.findall(value)) for name, value in _ASSIGNMENT.findall(text)]
+    return reachable(variables, lambda source: (name for name, sources in references if source in sources))
 
 
 def reviewed(compose: Compose, state: State, result: Survey) -> State:

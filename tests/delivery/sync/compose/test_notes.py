@@ -180,9 +180,9 @@ def test_a_link_on_the_default_bridge_leads_to_the_new_container(host, start, us
 def rotate_while_invalid(host):
     text = Path("compose.yaml").read_text()
     Path("compose.yaml").write_text("{")
-    host.rotate("hunter2")
-    host.sync(code=2)
-    host.sync(code=2)
+    for password in ("hunter3", "hunter2"):
+        host.rotate(password)
+        host.sync(code=2)
     Path("compose.yaml").write_text(text)
 
 
@@ -208,6 +208,25 @@ def test_a_change_with_an_unknown_effect_reaches_only_the_containers_with_copies
     rotate(host)
     host.sync()
     assert (inside("db"), inside("web"), running()["dns"]) == ("hunter2", "hunter2", before["dns"])
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    "rotate", [lambda host: host.rotate("hunter2"), rotate_while_invalid], ids=["valid", "invalid"]
+)
+def test_a_change_reaches_the_copies_of_a_derived_variable(host, rotate):
+    write_project(
+        {"db": service(secrets=["variable"]), "web": service(configs=[{"source": "inline", "target": "/pw"}])},
+        secrets={"variable": {"environment": "URL"}},
+        configs={"inline": {"content": "${URL}"}},
+    )
+    host.sync("add", "secret/nas/app")
+    with Path(".env").open("a") as file:
+        file.write("URL=sql://${PW}\n")
+    docker("compose", "up", "-d")
+    rotate(host)
+    host.sync()
+    assert (inside("db"), inside("web")) == ("sql://hunter2", "sql://hunter2")
 
 
 @pytest.mark.long
