@@ -20,6 +20,7 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
 from threading import local
+from typing import Any
 
 from prober import Probe, secret_name
 from servers import CAVEAU, LISTENER, Server
@@ -50,7 +51,7 @@ class LoadClient:
         self._server = server
         self._thread_state = local()
 
-    def request(self, method: str, path: str, body: object = None, token: str = "") -> dict[str, object]:
+    def request(self, method: str, path: str, body: object = None, token: str = "") -> dict[str, Any]:
         """Send a request and return the JSON response, or an empty dict for 404. Raises RuntimeError for other
         errors.
         """
@@ -64,7 +65,7 @@ class LoadClient:
         content = response.read()
         if response.status >= 400 and response.status != 404:
             raise RuntimeError(f"{method} {path}: {response.status} {content[:500]!r}")
-        payload: dict[str, object] = json.loads(content or b"{}")
+        payload: dict[str, Any] = json.loads(content or b"{}")
         return {} if response.status == 404 else payload
 
     def run_concurrently(self, work: Callable[[int], object], count: int) -> None:
@@ -97,6 +98,8 @@ def operations(client: LoadClient, plan: Plan) -> Iterable[Operation]:
 
     def disable(path: str) -> None:
         request("DELETE", path)
+        (deletion,) = request("LIST", "sys/deletions")["data"]["keys"]
+        request("DELETE", f"sys/deletions/{deletion}")  # The data would otherwise be kept for a restore.
         client.wait_for_deletions()
 
     for count in plan.secrets:
@@ -133,7 +136,7 @@ def operations(client: LoadClient, plan: Plan) -> Iterable[Operation]:
     def use_policy() -> None:
         request("POST", "sys/policies/acl/large", {"policy": rules})
         response = request("POST", "auth/token/create", {"policies": ["large"]})
-        request("GET", "kv/data/1", token=response["auth"]["client_token"])  # type: ignore[index]
+        request("GET", "kv/data/1", token=response["auth"]["client_token"])
 
     yield Operation(f"write and use a policy of {plan.rules} rules", lambda: None, use_policy)
 
