@@ -63,6 +63,7 @@ def write_first_stage(image: Path) -> None:
 def write_clone(clone: Path) -> None:
     shutil.copytree(ROOT / "docker", clone / "docker")
     shutil.copy(ROOT / "docker-compose.yml", clone)
+    (clone / ".env").write_text(f"CAVEAU_MEMLOCK={resource.getrlimit(resource.RLIMIT_MEMLOCK)[1]}\n")
     write_first_stage(clone / "image")
     last_stage = (ROOT / "Dockerfile").read_text().rpartition("\nFROM ")[2]
     (clone / "Dockerfile").write_text(f"FROM scratch AS build\nCOPY image /image\nFROM {last_stage}")

@@ -471,12 +471,6 @@ INTENDED = (
         ours="404|.*unsupported path.*",
     ),
     Intended(
-        "Neither server renews a token whose role has been deleted. Caveau words the error differently from OpenBao.",
-        request="t POST auth/token/renew-self",
-        aspect="error",
-        ours=".* the role of this token has been deleted, so the token cannot be renewed.*",
-    ),
-    Intended(
         "When a token is renewed, Caveau returns the remaining number of uses in `num_uses`. OpenBao returns the "
         "initial number.",
         request="t POST auth/token/renew-self.*",

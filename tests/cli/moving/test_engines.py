@@ -78,6 +78,7 @@ class Move:
             expected |= (
                 {"sys/policies/acl/admin"} if self.source == "home" and self.destination in ("vault", "bao") else set()
             )
+            expected |= {"auth/userpass/users/admin"} if self.source == self.destination == "home" else set()
             listed = {line.split(": ")[0].strip() for line in output.partition("\nNot copied:\n")[2].splitlines()}
             if (
                 not expected <= listed
@@ -96,7 +97,7 @@ class Move:
             yield "a home server loses its CA", ""
         if self.source == "home":
             anonymous = self.new.with_settings(token="")
-            password = self.homes["old"].shown["Password"]
+            password = self.homes.get("new", self.homes["old"]).shown["Password"]  # A home server keeps its own.
             token = anonymous.write("auth/userpass/login/admin", {"password": password})["auth"]["client_token"]
             if not attempt(self.new.with_settings(token=token), "sys/policies/acl/shop", policy="# empty"):
                 yield "the owner has no access", output

@@ -1,6 +1,6 @@
 """Adds a seal, rotates keys and restarts, while the seals fail at one of their calls after another.
 
-It imports nothing that release 0.8.0 lacks, and prints its findings if it is run as a script.
+It uses nothing that release 0.8.0 lacks, and prints its findings if it is run as a script.
 """
 
 from __future__ import annotations

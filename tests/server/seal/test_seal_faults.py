@@ -1,5 +1,6 @@
 """Whenever ``fully_wrapped`` is true, each seal alone unseals the server, and the recovery key works."""
 
+import inspect
 import subprocess
 
 import pytest
@@ -21,7 +22,8 @@ async def test_a_seal_can_fail_at_any_call(victim, fault):
 @pytest.mark.long
 def test_the_search_finds_the_bugs_of_an_earlier_release(tmp_path):
     python = released.python(released.installed(released.V0_8))
-    findings = subprocess.check_output([*python, "-P", seal_faults.__file__], text=True, cwd=tmp_path)
+    program = inspect.getsource(seal_faults).replace("caveau.common.", "caveau.framework.")
+    findings = subprocess.check_output([*python, "-P", "-c", program], text=True, cwd=tmp_path)
     print(findings)
     for text in ("before a seal has unwrapped", "cannot unwrap the root key", "cannot unwrap the recovery key"):
         assert text in findings
