@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import NamedTuple
 
 _MAX_EXPANDED_CHARACTERS = 1 << 20  # References to references can grow exponentially.
@@ -100,6 +101,14 @@ def parse(
             "line of its own and import the file again."
         )
     return variables
+
+
+def templates(text: str) -> list[tuple[str, str]]:
+    """Return each name whose value Compose expands, with that value as written. A line with an error is skipped."""
+    parser = _Parser(_normalized(text), skip_unresolved=True)
+    with suppress(DotenvError):
+        parser.parse()
+    return parser.templates
 
 
 def render(variables: Mapping[str, str], warn: Callable[[str], None] = lambda warning: None) -> str:
@@ -303,6 +312,7 @@ class _Parser:
         self._value_end, self._has_reference = 0, False  # of the current assignment
         self.names_with_comment: list[str] = []
         self.assignments: list[_Assignment] = []
+        self.templates: list[tuple[str, str]] = []
 
     @property
     def skipped_names(self) -> list[str]:
@@ -353,6 +363,8 @@ class _Parser:
             if not self._skip_unresolved:
                 raise
             value = None
+        if quote != "'":
+            self.templates.append((name, self._text[assignment.end() : self._value_end]))
         if self._variables.setdefault(name, value) != value:
             raise DotenvError(f"{name} already has a different value. Remove one of the two lines.")
         self.assignments.append(_Assignment(name, value, assignment.start(1), self._value_end, self._has_reference))

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import caveau
 import pytest
-from caveau.cli.dotenv import DotenvError, parse, parse_raw, quoted_names, render, render_raw, update
+from caveau.cli.dotenv import DotenvError, parse, parse_raw, quoted_names, render, render_raw, templates, update
 from caveau.tests.support.tools import require
 
 VECTORS = json.loads((Path(caveau.__file__).parent / "ui/tests/secrets/dotenv-vectors.json").read_bytes())
@@ -172,3 +172,8 @@ def test_the_parser_of_compose_agrees():
     ).stdout  # fmt: skip
     for (text, variables), compose_variables in zip(expected.items(), json.loads(output), strict=True):
         assert variables == compose_variables, text
+
+
+def test_the_templates_are_the_values_that_compose_expands():
+    text = """A=$PW # $NOTE\nB='$PW'\nno assignment\nexport C="x\nD=${PW}"\nE: ${PW:-none}\n# F=$PW\n"""
+    assert templates(text) == [("A", "$PW"), ("C", '"x\nD=${PW}"'), ("E", "${PW:-none}")]

@@ -9,17 +9,17 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
+from ....cli import dotenv
 from ..errors import ProjectError
 from ..project import FILE_NAME
 from ..state import Note, State, digest
 from .client import Compose
 from .copies import MIN_UNIQUE_LENGTH
-from .model import Container, reachable, real_paths, services_of
+from .model import Container, Model, reachable, real_paths, services_of
 from .proof import Survey, files_read, has_same_files, texts_read
 from .settings import MIN_SEARCHED_LENGTH
 
 _ABSENCE_SECONDS = 3600  # An updater removes a container before it creates the copy.
-_ASSIGNMENT = re.compile(r"^[ \t]*(?:export[ \t]+)?(\w+)[ \t]*=(.*)", re.MULTILINE)
 _REFERENCE = re.compile(r"\$\$|\$\{?(\w+)")  # "$$" is a literal dollar sign.
 
 
@@ -194,31 +194,43 @@ def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path
         texts = [path.read_text(errors="replace") for path in real_paths(container.files) - files_read(compose)]
     except OSError:
         return True
-    return any(word in text for text in texts for word in (*variables, *(path.name for path in paths)))
+    words = *variables, *(path.name for path in paths)
+    return any(re.search(rf"(?<!\w){re.escape(word)}(?!\w)", text) for text in texts for word in words)
 
 
 def note_copies(compose: Compose, state: State, result: Survey) -> State:
-    """Force the notes from a change whose effect was unknown, if Compose has copied one of its variables.
+    """Force the notes from a change whose effect was unknown, if the model now shows a copy or a mount of it.
 
-    Such a note would otherwise end when the container's hash matches, although that does not cover the copy.
+    Such a note would otherwise end when the container's hash matches, although that covers neither.
     """
     model, variables = result.model, _with_derived(compose, state.update.variables)
     unknown = {note.key for note in state.notes if not (note.is_hash or note.is_forced)}
-    candidates = [each for each in result.containers if each.id in unknown and variables]
-    inline = {each.service for each in candidates if model.inline_contents_of(each.service)}
+    candidates = [each for each in result.containers if each.id in unknown]
+    inline = {each.service for each in candidates if variables and model.inline_contents_of(each.service)}
     if inline:
         with suppress(ProjectError):  # Any content may then have the value.
             written = compose.model_as_written()
             texts = {name: "\n".join(written.inline_contents_of(name)) for name in inline}
             inline = {name for name, text in texts.items() if set(_REFERENCE.findall(text)).intersection(variables)}
     copying = [each for each in candidates if each.service in inline or model.has_secret_of(each.service, variables)]
-    return with_forced_notes(state, copying)
+    files = real_paths(compose.project.directory / file.path for file in compose.project.files)
+    # Docker lists a named volume without the directory that it binds.
+    mounting = [
+        each
+        for each in candidates
+        if any(model.mounts(each, file, None) and not Model({}).mounts(each, file, None) for file in files)
+    ]
+    return with_forced_notes(state, [*copying, *mounting])
 
 
 def _with_derived(compose: Compose, variables: Collection[str]) -> set[str]:
     """Add the variables that an env file builds from these, such as a URL that contains a password."""
-    text = b"\n".join(texts_read(compose, {}).values()).decode(errors="replace")
-    references = [(name, _REFERENCE.findall(value)) for name, value in _ASSIGNMENT.findall(text)]
+    references = [
+        (name, _REFERENCE.findall(value))
+        for path, text in texts_read(compose, {}).items()
+        if path.endswith(".env") or Path(path) in real_paths(compose.inputs.env_files)
+        for name, value in dotenv.templates(text.decode(errors="replace"))
+    ]
     return reachable(variables, lambda source: (name for name, sources in references if source in sources))
 
 

@@ -230,6 +230,52 @@ def test_a_change_reaches_the_copies_of_a_derived_variable(host, rotate):
 
 
 @pytest.mark.long
+def test_only_the_variables_that_compose_derives_from_a_change_count(host):
+    derived = {
+        "lines": 'LINES="user ann\npassword ${PW}"',
+        "colon": "COLON: sql://${PW}",
+        "chain": "A=$PW\nexport CHAIN=${A}",
+    }
+    unrelated = {"literal": "LITERAL='a$PW'", "comment": "COMMENT=abc # unlike $PW", "inline": "INLINE=other"}
+    lines = derived | unrelated
+    services = {name: service(secrets=[name]) for name in lines} | {"web": service(configs=["ini"]), "dns": service()}
+    secrets = {name: {"environment": name.upper()} for name in lines}
+    write_project({})
+    Path("compose.yaml").write_text(
+        f"services: {json.dumps(services)}\nsecrets: {json.dumps(secrets)}\n"
+        "configs:\n  ini:\n    content: |\n      INLINE=${PW}\n"
+    )
+    Path("extra.yaml").write_text(json.dumps({"services": {"dns": {"environment": {"MAX_LINES": "1"}}}}))
+    host.sync("add", "secret/nas/app")
+    with Path(".env").open("a") as file:
+        file.write("\n".join(lines.values()) + "\n")
+    docker("compose", "-f", "compose.yaml", "-f", "extra.yaml", "up", "-d", "dns")
+    docker("compose", "up", "-d", *lines, "web")
+    before = running()
+    host.rotate("hunter2")
+    host.sync()
+    assert {name for name, key in running().items() if key != before[name]} == {*derived, "web"}
+    assert all("hunter2" in inside(name) for name in derived)
+
+
+@pytest.mark.long
+def test_a_change_while_the_compose_file_is_invalid_reaches_a_volume_that_binds_a_directory(host):
+    volumes = {}
+    for name in ("keys", "zones"):
+        Path(name).mkdir()
+        volumes[name] = {"driver_opts": {"type": "none", "o": "bind", "device": str(Path(name).resolve())}}
+    Path("keys/pw").write_text("hunter1")
+    reader = service(volumes=["keys:/keys"], command=["sh", "-c", "cat /keys/pw >/pw; sleep 9999"])
+    write_project({"db": reader, "dns": service(volumes=["zones:/zones"])}, volumes=volumes)
+    docker("compose", "up", "-d")
+    host.sync("add", "-file=keys/pw", "-field=PW", "secret/nas/app")
+    before = running()
+    rotate_while_invalid(host)
+    host.sync()
+    assert (inside("db"), running()["dns"]) == ("hunter2", before["dns"])
+
+
+@pytest.mark.long
 def test_a_change_while_the_compose_file_is_invalid_reaches_stopped_containers_and_finished_jobs(host):
     shared, rule = {"volumes": ["./out:/out"]}, {"job": {"condition": "service_completed_successfully"}}
     job = service(secrets=["variable"], command=["sh", "-c", "sleep 1; cat /run/secrets/variable >/out/pw"], **shared)
