@@ -146,22 +146,13 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
     update, model, notes = state.update, result.model, list(state.notes)
     forced, mounting = list[Container](), list[Container]()
     paths = [compose.project.directory / path for path in update.paths]
-    env_files = real_paths(compose.project.directory / file.path for file in compose.project.files if file.is_env)
-    read_by_compose, variables = env_files & files_read(compose), _with_derived(compose, update.variables)
+    variables = _with_derived(compose, update.variables)
 
     def has_copied_change(container: Container, before: Sequence[str]) -> bool:
         """Compose copies some secrets into a container when it creates it. Its hash does not cover them."""
         if before and model.config and before[1] != model.digests(container.service)[1]:
             return True
         return model.has_secret_of(container.service, variables)
-
-    def mounts_change(container: Container) -> bool:
-        if model.config and not (container.is_active or model.waiters_of(container.service)):
-            return False  # Its next start mounts the new file.
-        return any(
-            model.mounts(container, path, ignored_above=compose.project.directory if path in read_by_compose else None)
-            for path in real_paths(paths)
-        )
 
     for container in filter(compose.is_local, result.containers):
         if not update.paths and container.id not in update.outdated:
@@ -171,7 +162,7 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
         was_forced = container.id in update.forced and not notes_on(container, state.notes)
         if was_forced or has_copied_change(container, before):
             forced.append(container)
-        elif mounts_change(container):
+        elif _mounted(compose, model, container, paths):
             mounting.append(container)
         if not (before and model.config) or _may_use_change(compose, container, paths, variables):
             notes.append(_note(container, by_hash=False))  # Only a new container is known to have the change.
@@ -179,9 +170,23 @@ def note_changes(compose: Compose, state: State, result: Survey) -> State:
             notes.append(_note(container, by_hash=True)._replace(origin=before[0]))
     for job in set(model.services) - set(services_of(result.containers)):  # "docker container prune" removes jobs.
         before, absent = state.proof.digests.get(job, []), Container.absent(job)
-        if before and (before != model.digests(job) or has_copied_change(absent, before) or mounts_change(absent)):
+        is_changed = before != model.digests(job) or has_copied_change(absent, before)
+        if before and (is_changed or _mounted(compose, model, absent, paths)):
             forced.extend(each for each in result.wanted if each.service in model.waiters_of(job))
     return with_forced_notes(_with_mount_notes(state._replace(notes=notes), mounting), forced)
+
+
+def _mounted(compose: Compose, model: Model, container: Container, paths: Sequence[Path]) -> set[Path]:
+    """Return those of these files whose old content a container may still use through a mount."""
+    if model.config and not (container.is_active or model.waiters_of(container.service)):
+        return set()  # Its next start mounts the new file.
+    directory = compose.project.directory
+    env_files = real_paths(directory / file.path for file in compose.project.files if file.is_env) & files_read(compose)
+    return {
+        path
+        for path in real_paths(paths)
+        if model.mounts(container, path, ignored_above=directory if path in env_files else None)
+    }
 
 
 def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path], variables: Collection[str]) -> bool:
@@ -194,8 +199,8 @@ def _may_use_change(compose: Compose, container: Container, paths: Sequence[Path
         texts = [path.read_text(errors="replace") for path in real_paths(container.files) - files_read(compose)]
     except OSError:
         return True
-    words = *variables, *(path.name for path in paths)
-    return any(re.search(rf"(?<!\w){re.escape(word)}(?!\w)", text) for text in texts for word in words)
+    patterns = *(rf"\b{re.escape(name)}\b" for name in variables), *(re.escape(path.name) for path in paths)
+    return any(re.search(pattern, text) for text in texts for pattern in patterns)
 
 
 def note_copies(compose: Compose, state: State, result: Survey) -> State:
@@ -213,12 +218,10 @@ def note_copies(compose: Compose, state: State, result: Survey) -> State:
             texts = {name: "\n".join(written.inline_contents_of(name)) for name in inline}
             inline = {name for name, text in texts.items() if set(_REFERENCE.findall(text)).intersection(variables)}
     copying = [each for each in candidates if each.service in inline or model.has_secret_of(each.service, variables)]
-    files = real_paths(compose.project.directory / file.path for file in compose.project.files)
+    files = [compose.project.directory / file.path for file in compose.project.files]
     # Docker lists a named volume without the directory that it binds.
     mounting = [
-        each
-        for each in candidates
-        if any(model.mounts(each, file, None) and not Model({}).mounts(each, file, None) for file in files)
+        each for each in candidates if _mounted(compose, model, each, files) - _mounted(compose, Model({}), each, files)
     ]
     return with_forced_notes(state, [*copying, *mounting])
 

@@ -232,7 +232,7 @@ def test_a_change_reaches_the_copies_of_a_derived_variable(host, rotate):
 @pytest.mark.long
 def test_only_the_variables_that_compose_derives_from_a_change_count(host):
     derived = {
-        "lines": 'LINES="user ann\npassword ${PW}"',
+        "text": 'TEXT="user ann\npassword ${PW}"',
         "colon": "COLON: sql://${PW}",
         "chain": "A=$PW\nexport CHAIN=${A}",
     }
@@ -245,7 +245,7 @@ def test_only_the_variables_that_compose_derives_from_a_change_count(host):
         f"services: {json.dumps(services)}\nsecrets: {json.dumps(secrets)}\n"
         "configs:\n  ini:\n    content: |\n      INLINE=${PW}\n"
     )
-    Path("extra.yaml").write_text(json.dumps({"services": {"dns": {"environment": {"MAX_LINES": "1"}}}}))
+    Path("extra.yaml").write_text(json.dumps({"services": {"dns": {"environment": {"MAX_TEXT": "1"}}}}))
     host.sync("add", "secret/nas/app")
     with Path(".env").open("a") as file:
         file.write("\n".join(lines.values()) + "\n")
