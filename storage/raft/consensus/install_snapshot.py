@@ -306,7 +306,8 @@ class SnapshotReceiver:
             # By the Log Matching Property, the log equals the leader's up to that entry, and a snapshot contains only
             # committed entries. Installing it could only move the state machine backwards or drop later entries.
             self._adapter.learn_commit_index(request.term, index)
-            self._discard_transfer()
+            if self._writing is None:  # Otherwise this cycle has yet to write a chunk of that transfer.
+                self._discard_transfer()
             self._respond(leader, request, request.size)
             return
         if self._writing is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import itertools
 from dataclasses import replace
 
 import msgpack
@@ -46,6 +47,27 @@ def test_a_follower_that_has_the_last_included_entry_keeps_its_log():
     node.run_cycle()
     assert next_offset(node, FIRST_CHUNK) == len(DATA)
     assert node.raft.log.last_index == 11
+
+
+def test_a_transfer_ends_whichever_messages_share_a_cycle():
+    unneeded = replace(FIRST_CHUNK, transfer_id=2, last_included_index=1, last_included_term=0)
+    messages = FIRST_CHUNK, LAST_CHUNK, replace(FIRST_CHUNK, transfer_id=3), unneeded, "entries"
+    for has_begun, *sequence in itertools.product((False, True), messages, messages, messages):
+        node = Node()
+        if has_begun:
+            next_offset(node, FIRST_CHUNK)
+        for message in sequence:
+            if message == "entries":
+                node.receive_append(*(entry(index, 2) for index in range(2, 12)), prev=1, prev_term=0, term=2)
+            else:
+                node.step("b", message)
+        node.advance_time(0)
+        next_offset(node, FIRST_CHUNK)
+        assert next_offset(node, LAST_CHUNK) == len(DATA)
+        node.receive_append(prev=9, prev_term=2, term=2, commit=9)
+        node.run_cycle()
+        log = node.raft.log
+        assert (log.last_applied, log.last_index) == (9, 11 if "entries" in sequence else 9), sequence
 
 
 def test_a_snapshot_from_an_earlier_term_is_rejected():
