@@ -1,7 +1,7 @@
 import type { LucideIcon } from "lucide-preact";
-import type { JSX } from "preact";
+import type { ButtonHTMLAttributes, JSX } from "preact";
 
-export interface ButtonProps extends Omit<JSX.ButtonHTMLAttributes, "label" | "icon"> {
+export interface ButtonProps extends Omit<ButtonHTMLAttributes, "label" | "icon"> {
   label: string;
   icon?: LucideIcon;
   /** `main` is the primary action, at most one per page. `bare` has no border. */

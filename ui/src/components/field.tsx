@@ -1,11 +1,13 @@
-import type { JSX } from "preact";
+import type { InputHTMLAttributes, JSX, LooseInputHTMLAttributes, TextareaHTMLAttributes } from "preact";
 import { useEffect, useId, useRef } from "preact/hooks";
 import { hasVerbatim } from "../translation";
 
-export interface FieldProps extends Omit<JSX.InputHTMLAttributes, "label"> {
+export interface FieldProps extends Omit<LooseInputHTMLAttributes, "label"> {
   label: string;
   hint?: string;
   multiline?: boolean;
+  /** The ID of a datalist, instead of `suggestions`. */
+  list?: string;
   /** Values that the browser offers in a list. Other values are accepted too. */
   suggestions?: string[] | undefined;
   /** The range of text to select and scroll to on mount. */
@@ -58,9 +60,9 @@ export function Field({
     <div class="field">
       <label for={id}>{label}</label>
       {multiline ? (
-        <textarea {...(inputProps as JSX.TextareaHTMLAttributes)} rows={Number(size ?? 3)} />
+        <textarea {...(inputProps as TextareaHTMLAttributes)} rows={Number(size ?? 3)} />
       ) : (
-        <input {...(inputProps as JSX.InputHTMLAttributes)} />
+        <input {...(inputProps as InputHTMLAttributes)} />
       )}
       {suggestions ? (
         <datalist id={`${id}-suggestions`}>

@@ -1,5 +1,5 @@
 import type { LucideIcon } from "lucide-preact";
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren, HTMLAttributes, JSX } from "preact";
 import { verbatim } from "../translation";
 
 export interface ListItemProps {
@@ -19,7 +19,7 @@ export interface ListItemProps {
 }
 
 /** Renders a row of a `<ul class="list">`. */
-export function ListItem(props: ListItemProps & Omit<JSX.HTMLAttributes<HTMLLIElement>, "icon">): JSX.Element {
+export function ListItem(props: ListItemProps & Omit<HTMLAttributes<HTMLLIElement>, "icon">): JSX.Element {
   const { icon: Icon, name, isTranslatable, subtitle, href, current, children, ...rest } = props;
   const label = isTranslatable ? name : verbatim(name);
   const content = (

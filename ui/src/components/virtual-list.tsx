@@ -1,4 +1,4 @@
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren, HTMLAttributes, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 
 /** Used until a row can be measured. */
@@ -12,7 +12,7 @@ interface Props<T> {
   label: string;
   items: readonly T[];
   /** Renders a `ListItem`, which must receive `attributes`. All rows must have the same height. */
-  children: (item: T, attributes: JSX.HTMLAttributes<HTMLLIElement>) => ComponentChildren;
+  children: (item: T, attributes: HTMLAttributes<HTMLLIElement>) => ComponentChildren;
   /** The row to scroll to on mount. */
   initialIndex?: number;
   /** Called after each render with the range of rendered rows. `last` is exclusive. */
@@ -90,7 +90,7 @@ export function VirtualList<T>({ label, items, children, initialIndex = 0, onRan
           key: first + index,
           "aria-setsize": items.length,
           "aria-posinset": first + index + 1,
-        } as JSX.HTMLAttributes<HTMLLIElement>),
+        } as HTMLAttributes<HTMLLIElement>),
       )}
     </ul>
   );

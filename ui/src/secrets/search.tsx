@@ -1,5 +1,5 @@
 import { Search as SearchIcon } from "lucide-preact";
-import type { ComponentChildren, JSX } from "preact";
+import type { ComponentChildren, JSX, TargetedKeyboardEvent } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 import { ErrorMessage } from "../components/error-message";
 import { ListItem } from "../components/list-item";
@@ -57,7 +57,7 @@ export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Sear
   useEffect(() => {
     if (!text && (history.state as SavedSearch | null)?.secretSearch) saveSearch("");
   }, [text]);
-  const handleKeyDown = (event: JSX.TargetedKeyboardEvent<HTMLInputElement>): void => {
+  const handleKeyDown = (event: TargetedKeyboardEvent<HTMLInputElement>): void => {
     if (event.key === "Escape") setText("");
     if (event.key !== "ArrowDown" && !(event.key === "Enter" && words.length)) return;
     event.preventDefault();

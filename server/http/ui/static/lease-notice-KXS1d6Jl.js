@@ -1,1 +1,0 @@
-import{b as e,b9 as s}from"./index-CDWO_FCy.js";function i(){return e("p",{class:"quiet",children:[s.hasPastedToken?"These credentials are revoked when your token expires or is revoked.":"Logging out revokes these credentials."," ","An application should get its own, with its own login."]})}export{i as L};
