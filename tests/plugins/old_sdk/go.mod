@@ -1,6 +1,6 @@
 module caveau/tests/plugins/old_sdk
 
-go 1.25.0
+go 1.27.0
 
 require github.com/hashicorp/vault/sdk v0.7.0
 
@@ -68,4 +68,3 @@ require (
 	google.golang.org/protobuf v1.36.10 // indirect
 	gopkg.in/yaml.v3 v3.0.1 // indirect
 )
-

@@ -1,3 +1,3 @@
 module cloud.google.com/go/cloudsqlconn
 
-go 1.25.0
+go 1.27.0

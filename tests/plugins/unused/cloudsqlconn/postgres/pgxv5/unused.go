@@ -1,5 +1,5 @@
-// Package pgxv4 is a part of cloudsqlconn.
-package pgxv4
+// Package pgxv5 is a part of cloudsqlconn.
+package pgxv5
 
 import (
 	"errors"
