@@ -1,4 +1,4 @@
-FROM python:3.13-slim AS build
+FROM python:3.14-slim AS build
 # The two libraries are for the SQL Server driver. They reach the final image only if PACKAGES adds that driver.
 RUN apt-get update && apt-get install -y --no-install-recommends binutils busybox-static libgssapi-krb5-2 libltdl7 \
  && rm -rf /var/lib/apt/lists/*

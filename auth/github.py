@@ -274,7 +274,7 @@ def _reject_malformed_response() -> Iterator[None]:
     """Convert errors from reading a malformed GitHub response into LoginRefused."""
     try:
         yield
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise LoginRefused("unexpected response from the GitHub API: check base_url") from None
 
 

@@ -78,7 +78,7 @@ class RoleName(Params):
     name: Annotated[str, Field("Name of the role; not case-sensitive.", LOWER_NAME)]
 
 
-class StoredRoles(Generic[R], Engine):
+class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Engine, as in other mixins
     """Endpoints to list, read and delete roles. Subclasses add the write endpoint, whose parameters vary by method."""
 
     stored: ClassVar[type[StoredRole]]

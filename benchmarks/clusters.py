@@ -222,7 +222,10 @@ def measure_load(plan: Plan, nodes: int, clusters: list[Cluster]) -> list[Row]:
         ]
     where = "of the node" if nodes == 1 else f"of the largest of {nodes} nodes"
     pss, rss = zip(
-        *(map(max, *(s.memory() for s in c.servers)) if nodes > 1 else c.servers[0].memory() for c in clusters),
+        *(
+            map(max, *(s.memory() for s in c.servers), strict=True) if nodes > 1 else c.servers[0].memory()
+            for c in clusters
+        ),
         strict=True,
     )
     rows.append(Row(f"memory {where}: PSS", "MiB", pss[0] / 2**20, pss[1] / 2**20))

@@ -8,14 +8,11 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from pathlib import Path
-from typing import TypeVar
 
 from load import MANY_CONNECTIONS, SECRET, Load
 from machine import describe_machine
 from report import Row, format_table
 from servers import Server, enable_kv_v2
-
-Plan = TypeVar("Plan")
 
 READ = Load("KV v2 read", "GET", "/v1/kv/data/app", keys=0)
 MAX_SLOWDOWN = 2.0  # p99 of reads under background work, relative to idle
@@ -65,7 +62,9 @@ def slowdown_rows(idle: list[float], busy: list[float], work: str, target: float
     ]
 
 
-def main(name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan, quick: Plan, workers: int) -> int:
+def main[Plan](
+    name: str, measure: Callable[[Plan, Path, int], list[Row]], full: Plan, quick: Plan, workers: int
+) -> int:
     """Run ``measure(plan, directory, workers)`` and print its rows. ``workers`` is the default of ``--workers``."""
     parser = argparse.ArgumentParser(description=f"Measure reads next to heavy work of the {name} engine.")
     parser.add_argument("--quick", action="store_true", help="run a shorter benchmark, with less reliable results")

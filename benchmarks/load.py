@@ -7,7 +7,6 @@ import os
 import subprocess
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TypeVar
 
 from servers import CAVEAU, OPENBAO, Server, enable_kv_v2
 
@@ -20,8 +19,6 @@ POLICY = (
 )
 SECRET = {"username": "app-production", "password": "p" * 40, "note": "n" * 100}  # 200 bytes as JSON
 LUA = Path(__file__).parent / "wrk" / "load.lua"
-
-_Contender = TypeVar("_Contender")  # a server or a cluster
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +102,6 @@ def run(server: Server, token: str, load: Load, connections: int, seconds: int) 
     return Sample(result["requests"] / result["seconds"], result["p50_us"], result["p99_us"], result["requests"])
 
 
-def alternating(servers: list[_Contender], round_: int) -> list[_Contender]:
+def alternating[Contender](servers: list[Contender], round_: int) -> list[Contender]:
     """Return the servers in an order that alternates every round, so that neither always finds the machine warm."""
     return servers if round_ % 2 == 0 else servers[::-1]

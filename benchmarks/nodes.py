@@ -165,7 +165,7 @@ class Cluster:
             response = connection.getresponse()
             raw = response.read()
             return response.status, json.loads(raw) if raw else None
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0, None
         finally:
             connection.close()

@@ -134,7 +134,7 @@ def _send_requests(kind: str, settings: dict[str, Any]) -> None:
             response = connection.getresponse()
             response.read()
             status = response.status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             status = 0
             connection.close()
         _report_sample(kind, began, time.monotonic() - began, status)

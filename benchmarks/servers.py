@@ -262,7 +262,7 @@ class Server:
     def is_leader(self) -> bool:
         try:
             return bool(self.client.sys.read_leader_status()["is_self"])
-        except (VaultError, RequestException):
+        except VaultError, RequestException:
             return False
 
     def cpu_seconds(self) -> float:

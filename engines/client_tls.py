@@ -30,5 +30,5 @@ def load_client_certificate(context: ssl.SSLContext, client: str, setting: str) 
     """
     try:
         load_certificate_chain(context, client.encode())
-    except (ssl.SSLError, ValueError):
+    except ssl.SSLError, ValueError:
         raise InvalidRequest(f"{setting} must contain the client's certificate and its key in PEM") from None

@@ -89,7 +89,7 @@ def public_key(spki: bytes) -> ec.EllipticCurvePublicKey | rsa.RSAPublicKey:
     """Parse the public key of an external key. Raises InvalidRequest if it is not an RSA or EC key."""
     try:
         public = load_der_public_key(spki) if spki else None
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         public = None
     if not isinstance(public, ec.EllipticCurvePublicKey | rsa.RSAPublicKey):
         raise InvalidRequest("the external key must be an RSA or an EC key")

@@ -14,7 +14,7 @@ import secrets
 import string
 import uuid
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, NamedTuple
 
 from ..common.errors import InvalidRequest
 from ..common.formats.go_dates import format_go_time
@@ -39,7 +39,7 @@ _SYNTAX_MESSAGES = {
     SyntaxProblem.UNEXPECTED_TOKEN: "unexpected {excerpt!r}",
 }
 
-_Value: TypeAlias = str | int | bool
+type _Value = str | int | bool
 
 
 def render(template: str, fields: Mapping[str, str], now: float) -> str:

@@ -23,7 +23,7 @@ def is_consistent(key: rsa.RSAPrivateKey) -> bool:
         return False
     try:
         RSA.construct((n, e, d, p, q), consistency_check=True)
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         return False
     # pycryptodome derives its own CRT values, but OpenSSL signs with the ones in the key.
     expected = rsa.rsa_crt_dmp1(d, p), rsa.rsa_crt_dmq1(d, q), rsa.rsa_crt_iqmp(p, q)

@@ -20,7 +20,7 @@ class RoleName(Params):
     name: Annotated[str, Field("Name of the role.")]
 
 
-class StoredRoles(Generic[R], Engine):
+class StoredRoles(Generic[R], Engine):  # noqa: UP046 - Generic must precede Engine, as in other mixins
     """Base class of engines that store roles.
 
     ``role_record`` is the class of the roles, and ``event_family`` is the prefix of event types, such as ``aws``.

@@ -158,7 +158,7 @@ async def _echo(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> N
         while True:
             await reader.readexactly(int.from_bytes(await reader.readexactly(_LENGTH_PREFIX_BYTES), "big"))
             writer.write(_ECHO_RESPONSE)
-    except (asyncio.IncompleteReadError, ConnectionError):
+    except asyncio.IncompleteReadError, ConnectionError:
         writer.close()
 
 

@@ -140,7 +140,7 @@ def format_variation_table(setting: str, rows: Sequence[Mapping[str, Any]]) -> s
         durations = ("never" if seconds is None else duration(seconds) for seconds in times)
         lines.append([row["value"], f"{row['rate']:,.0f}", f"{row['shared']:.1f}", *durations])
     widths = [max(map(len, column)) + 2 for column in zip(*lines, strict=True)]
-    return "\n".join("  " + "".join(map(str.rjust, line, widths)) for line in lines)
+    return "\n".join("  " + "".join(map(str.rjust, line, widths, strict=True)) for line in lines)
 
 
 def describe_forecast(forecast: Forecast) -> str:

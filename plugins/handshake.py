@@ -107,7 +107,7 @@ class Handshake:
             )
         try:
             certificate = base64.b64decode(parts[5] + "=" * (-len(parts[5]) % 4), validate=True)
-        except (IndexError, binascii.Error):
+        except IndexError, binascii.Error:
             certificate = b""
         if not certificate:
             raise PluginNotStarted(

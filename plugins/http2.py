@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Callable, Coroutine, Sequence
-from typing import Any, TypeAlias, cast
+from typing import Any, cast
 
 from h2 import events
 from h2.config import H2Configuration
@@ -20,8 +20,8 @@ from h2.settings import SettingCodes, Settings
 
 from ..framework.concurrency.tasks import Group
 
-Headers: TypeAlias = Sequence[tuple[bytes, bytes]]
-StreamHandler: TypeAlias = Callable[["Stream"], Coroutine[Any, Any, None]]
+type Headers = Sequence[tuple[bytes, bytes]]
+type StreamHandler = Callable[[Stream], Coroutine[Any, Any, None]]
 
 MAX_INBOUND_STREAMS = 256
 STREAM_WINDOW_BYTES = 1 << 20

@@ -9,11 +9,11 @@ from uuid import uuid4
 
 from ..common.errors import CaveauError, Unavailable
 from ..framework.concurrency.tasks import Group, cancel_and_wait
-from ..framework.formats.protobuf import Empty
+from ..framework.formats.protobuf import Empty, Message
 from . import rpc
 from .errors import MethodNotImplemented, PluginFailed
 from .process import PluginProcess, ProcessPool
-from .proto import Method, RequestT, ResponseT
+from .proto import Method
 from .spec import PluginSpec
 
 CALL_TIMEOUT_SECONDS = 55.0
@@ -58,12 +58,14 @@ class PluginInstance:
                 self._starting = self._tasks.spawn(self._start(), f"start the plugin {self.spec.name}")
             await asyncio.shield(self._starting)
 
-    async def call(self, method: Method[RequestT, ResponseT], request: RequestT, *, call_id: str = "") -> ResponseT:
+    async def call[RequestT: Message, ResponseT: Message](
+        self, method: Method[RequestT, ResponseT], request: RequestT, *, call_id: str = ""
+    ) -> ResponseT:
         """Call a method, after starting the instance if needed. Raises the errors of ``start`` and ``call_running``."""
         await self.start()
         return await self.call_running(method, request, call_id=call_id)
 
-    async def call_running(
+    async def call_running[RequestT: Message, ResponseT: Message](
         self, method: Method[RequestT, ResponseT], request: RequestT, *, call_id: str = ""
     ) -> ResponseT:
         """Call a method without starting the instance. Raises Unavailable if the plugin exits or does not respond in

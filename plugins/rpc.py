@@ -10,7 +10,7 @@ import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextvars import ContextVar
 from enum import IntEnum
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote, unquote
 from weakref import WeakSet
 
@@ -19,9 +19,9 @@ from hpack import NeverIndexedHeaderTuple
 from ..common.errors import CaveauError, forget_traceback
 from ..framework.formats.protobuf import Message
 from .http2 import Connection, Headers, Stream
-from .proto import Method, RequestT, ResponseT
+from .proto import Method
 
-Handlers: TypeAlias = Mapping[Method[Any, Any], Callable[[Any], Awaitable[Message]]]
+type Handlers = Mapping[Method[Any, Any], Callable[[Any], Awaitable[Message]]]
 """The methods of a service. Each handler takes its method's request message, and returns the response message."""
 
 MAX_MESSAGE_BYTES = 32 << 20
@@ -57,7 +57,7 @@ class RpcError(Exception):
         self.code = code
 
 
-async def call(
+async def call[RequestT: Message, ResponseT: Message](
     connection: Connection,
     method: Method[RequestT, ResponseT],
     request: RequestT,

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Literal, TypeAlias
+from typing import Literal
 
 from ..common.records import record_class
 
-Kind: TypeAlias = Literal["secret", "auth", "database"]
+type Kind = Literal["secret", "auth", "database"]
 
 
 @record_class(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from setuptools.build_meta import *  # noqa: F403  # the other hooks of PEP 517 
 
 _NO_COMPILER_MESSAGE = """\
 Caveau needs orjson, whose wheels for Python 3.15 require glibc 2.39. This system has glibc {glibc}, and no compiler.
-Create the virtual environment with Python 3.11 to 3.14, or install a C compiler and Rust.
+Create the virtual environment with Python 3.14, or install a C compiler and Rust.
 If you have another source for orjson, set CAVEAU_SKIP_COMPILER_CHECK=1."""
 
 

@@ -57,7 +57,7 @@ class GitHub:
 def install_commands(number: str, github: GitHub, image: str) -> str:
     """Return the Markdown that tells a reader how to install a published release."""
     return f"""\
-Install the server and the CLI with Python 3.11 or newer:
+Install the server and the CLI with Python 3.14 or newer:
 
 ```sh
 pipx install caveau=={number}

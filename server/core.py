@@ -236,7 +236,7 @@ class Core(Components):
             return None
         try:
             route, _ = System.match(request.op, path[4:])
-        except (UnsupportedPath, UnsupportedOperation):
+        except UnsupportedPath, UnsupportedOperation:
             return None
         return route if route.node == "this" else None
 

@@ -87,7 +87,7 @@ def decrypt_entry(aead: AESGCM, header: bytes, key: str, entry: bytes) -> bytes:
         # avoid copying large values
         ciphertext = entry[17:] if len(entry) < _MAX_COPY_BYTES else memoryview(entry)[17:]
         return aead.decrypt(entry[5:17], ciphertext, header + key.encode())
-    except (InvalidTag, ValueError):  # ValueError: too short to contain a nonce
+    except InvalidTag, ValueError:  # ValueError: too short to contain a nonce
         raise CorruptEntry(key) from None
 
 

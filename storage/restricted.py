@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from ..framework.storage import ReadView, View
 
 _Names = list[str]  # the class below has a method named list
-_View = TypeVar("_View", bound=ReadView)
 
 
 class RestrictedView:
@@ -39,7 +38,7 @@ class RestrictedView:
         self._parent.delete(self.check(key))
 
 
-def unrestricted(view: _View) -> _View | View:
+def unrestricted[V: ReadView](view: V) -> V | View:
     """Return the view behind a ``RestrictedView``. Any other view is returned unchanged."""
     return view._parent if isinstance(view, RestrictedView) else view
 

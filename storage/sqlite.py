@@ -107,7 +107,7 @@ class SqliteStore:
             raise InvalidRequest('storage "sqlite" requires path to be set to a directory or a file')
         try:
             rollback_alarm = parse_bool(config.get("rollback_alarm", False))
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise InvalidRequest('storage "sqlite": rollback_alarm must be true or false') from None
         return cls(path, rollback_alarm=rollback_alarm)
 

@@ -53,7 +53,7 @@ async def list_keys(store: Physical | ListsKeys, prefix: str, after: str, limit:
     return keys
 
 
-async def _descend(store: Physical, folder: str, after: str, limit: int) -> AsyncGenerator[str, None]:
+async def _descend(store: Physical, folder: str, after: str, limit: int) -> AsyncGenerator[str]:
     """Yield the keys in ``folder`` that sort after ``after``, by listing each subfolder."""
     if after > folder and not after.startswith(folder):
         return

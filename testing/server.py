@@ -315,7 +315,7 @@ class Server:
 
         The sealed node rejoins the cluster with ``unseal`` or the next ``failover``.
         """
-        self.address = self.write("sys/dev/failover", {})["active"]
+        self.address = str(self.write("sys/dev/failover", {})["active"])
         return self.address
 
     def kubernetes_auth(

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ast
 import ctypes
 import gc
 import logging
@@ -44,22 +43,6 @@ sys.dont_write_bytecode = False
 # A shell's background jobs ignore SIGINT, and the processes that tests start would inherit that.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def _parse_without_collection(*arguments: Any, parse: Any = ast.parse, **options: Any) -> Any:
-    was_enabled = gc.isenabled()
-    gc.disable()
-    try:
-        return parse(*arguments, **options)
-    finally:
-        if was_enabled:
-            gc.enable()
-
-
-# Before 3.11.5, ast.parse raises SystemError if a garbage collection interrupts it and leads to another call, as the
-# formatting of any traceback does.
-if sys.version_info < (3, 11, 5):
-    ast.parse = _parse_without_collection
 
 
 def pytest_configure(config: pytest.Config) -> None:

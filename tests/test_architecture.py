@@ -28,7 +28,7 @@ SHELLS = {("os", "system"), ("os", "popen"), ("subprocess", "getoutput"), ("subp
 UNSAFE = {("yaml", "load"), ("yaml", "unsafe_load"), ("yaml", "full_load"), ("tempfile", "mktemp")}
 
 PRIVATE_IN_PYTHON = {"_Hash", "_asdict", "_asyncio_future_blocking", "_current_frames", "_enter_task", "_exit",
-                     "_leave_task", "_sslobj"}  # fmt: skip
+                     "_leave_task"}  # fmt: skip
 """Private names of the standard library that event loops and similar code may use."""
 USERS_OF_PRIVATE_PARTS = {
     "pysyncobj": "storage/raft/consensus/pysyncobj_adapter.py",
@@ -82,11 +82,6 @@ def test_imports_inside_the_package_are_relative(nodes):
 def test_no_format_that_runs_code_is_read_or_written(nodes):
     assert [entry for entry in imports(nodes) if entry[1] in SERIALIZERS] == []
     assert [location for location, call in calls(nodes) if attribute(call) in UNSAFE] == []
-
-
-def test_wait_for_is_not_used(nodes):
-    """``asyncio.wait_for`` can swallow a cancellation before Python 3.12. ``asyncio.timeout`` does not."""
-    assert [location for location, call in calls(nodes) if attribute(call) == ("asyncio", "wait_for")] == []
 
 
 def test_nothing_is_evaluated(nodes):
@@ -174,7 +169,7 @@ def test_the_files_of_a_server_are_not_tested_with_methods_that_hide_errors(node
         if where.startswith(("storage/", "server/", "cli/setup/", "cli/commands/export.py", "agent/persistence.py"))
         and getattr(call.func, "attr", "") in ("exists", "is_dir", "is_file")
         and not call.args
-        and not call.keywords  # in Python 3.11 only the methods of os.DirEntry take any, and they raise errors
+        and not call.keywords  # only calls on an os.DirEntry pass any, and its methods raise errors
     ]
     assert not [
         f"{file}:{node.lineno}"

@@ -50,9 +50,10 @@ def test_the_image_keeps_its_data_in_a_volume(dockerfile):
 
 def test_the_image_has_a_supported_python(dockerfile):
     bases = [argument.split()[0] for instruction, argument in dockerfile if instruction == "FROM"]
-    assert bases == ["python:3.13-slim", "scratch"]
+    version = (ROOT / ".python-version").read_text().strip()
+    assert bases == [f"python:{version}-slim", "scratch"]
     requires = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["requires-python"]
-    assert requires == ">=3.11"
+    assert requires == f">={version}"
 
 
 def test_the_image_installs_the_pinned_runtime(dockerfile):

@@ -25,6 +25,7 @@ jobs:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:
           persist-credentials: false
-      - run: pipx run pip-audit --strict --disable-pip --require-hashes --requirement "$LOCK"
+      - uses: actions/setup-python@a309ff8b426b58ec0e2a45f0f869d46889d02405 # v6.2.0
+      - run: pipx run --python python pip-audit --strict --disable-pip --require-hashes --requirement "$LOCK"
         env:
           LOCK: ${{ matrix.lock }}

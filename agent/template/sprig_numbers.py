@@ -105,20 +105,21 @@ def sequence(*bounds: int) -> str:
     return " ".join(map(str, until_step(first, last + (1 if step > 0 else -1), step)))
 
 
+# mypy 2.5.0 cannot infer the type of some of these lambdas.
 FUNCTIONS: FunctionTable = {
     "int": to_int, "int64": to_int, "atoi": to_int, "float64": to_float, "toDecimal": parse_octal,
     "add": lambda *numbers: sum(map(to_int, numbers)),
-    "add1": lambda number: to_int(number) + 1,
-    "sub": lambda left, right: to_int(left) - to_int(right),
+    "add1": lambda number: to_int(number) + 1,  # type: ignore[misc]
+    "sub": lambda left, right: to_int(left) - to_int(right),  # type: ignore[misc]
     "mul": lambda first, *others: math.prod(map(to_int, (first, *others))),
     "div": divide, "mod": modulo, "max": maximum, "biggest": maximum,
     "min": lambda *numbers: min(map(to_int, numbers)),
-    "addf": _add_floats, "add1f": lambda number: _add_floats(number, 1), "subf": _decimal_arithmetic(operator.sub),
+    "addf": _add_floats, "add1f": lambda number: _add_floats(number, 1), "subf": _decimal_arithmetic(operator.sub),  # type: ignore[misc]
     "mulf": _decimal_arithmetic(operator.mul), "divf": _decimal_arithmetic(operator.truediv),
     "maxf": lambda *numbers: max(map(to_float, numbers)),
     "minf": lambda *numbers: min(map(to_float, numbers)),
     "round": round_half_up,
-    "ceil": lambda number: float(math.ceil(to_float(number))),
-    "floor": lambda number: float(math.floor(to_float(number))),
+    "ceil": lambda number: float(math.ceil(to_float(number))),  # type: ignore[misc]
+    "floor": lambda number: float(math.floor(to_float(number))),  # type: ignore[misc]
     "until": until, "untilStep": until_step, "seq": sequence,
 }  # fmt: skip

@@ -66,11 +66,11 @@ def _resolve_scalar(text: str) -> Any:
 class _Loader(yaml.SafeLoader):
     """A safe loader that creates only maps, lists, strings, numbers, booleans and null."""
 
-    def resolve(self, kind: type[yaml.Node], value: Any, implicit: Any) -> Any:
+    def resolve(self, kind: Any, value: Any, implicit: Any) -> Any:
         """Return the tag of a node that has none. ``implicit[0]`` is true for a scalar without quotes."""
         if kind is yaml.ScalarNode and implicit[0]:
             return f"{_TAG_PREFIX}merge" if value == "<<" else _PLAIN_SCALAR_TAG
-        return super().resolve(kind, value, implicit)  # type: ignore[no-untyped-call]
+        return super().resolve(kind, value, implicit)
 
     def construct_mapping(self, node: yaml.MappingNode, deep: bool = False) -> dict[Any, Any]:
         """Build a dict from a YAML mapping, applying merge keys and keeping every key as a string. Raises ValueError if

@@ -47,7 +47,7 @@ class Document:
             if not all(isinstance(text, str) and text for text in (instance, ami, account, region)):
                 raise ValueError
             return cls(instance, ami, account, region, parse_rfc3339(fields["pendingTime"]))
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             raise InvalidRequest("the signed data is not an instance identity document") from None
 
 
@@ -73,7 +73,7 @@ def verify_pkcs7(text: str, keys: Sequence[Key]) -> Document:
             raise ValueError
         document = message["content"]["encap_content_info"]["content"].native
         signers = [_parse_signer_info(signer, document) for signer in message["content"]["signer_infos"]]
-    except (ValueError, TypeError, LookupError, RecursionError):
+    except ValueError, TypeError, LookupError, RecursionError:
         raise InvalidRequest("failed to parse the PKCS#7 signature") from None
     if len(signers) != 1 or not _is_valid_signature(keys, *signers[0]):
         raise InvalidRequest("failed to verify the signature")

@@ -33,7 +33,7 @@ def parse_certificates(text: str) -> tuple[x509.Certificate, ...]:
         if "-----BEGIN" not in text:
             return (x509.load_der_x509_certificate(decode("".join(text.split()))),)
         return tuple(x509.load_pem_x509_certificates(text.strip().encode()))
-    except (ValueError, x509.InvalidVersion, InvalidRequest):
+    except ValueError, x509.InvalidVersion, InvalidRequest:
         raise InvalidRequest("failed to parse certificate") from None
 
 

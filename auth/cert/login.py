@@ -172,7 +172,7 @@ def _client_certificates(req: Request) -> list[x509.Certificate]:
         raise InvalidRequest("no client certificate found")
     try:
         return [x509.load_der_x509_certificate(der) for der in req.peer_certificates]
-    except (ValueError, x509.InvalidVersion):
+    except ValueError, x509.InvalidVersion:
         raise InvalidRequest(_UNTRUSTED_MESSAGE) from None
 
 

@@ -81,7 +81,7 @@ class OcspChecker:
             single = next(
                 (item for item in ocsp_response.responses if _matches_certificate(item, certificate, issuer)), None
             )
-        except (TransportError, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound):
+        except TransportError, ValueError, InvalidSignature, UnsupportedAlgorithm, x509.ExtensionNotFound:
             return None
         if single is None or single.certificate_status is ocsp.OCSPCertStatus.UNKNOWN:
             return None

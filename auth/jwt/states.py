@@ -68,7 +68,7 @@ async def decrypt(storage: View, text: str, now: float) -> State:
         state = from_stored(
             State, orjson.loads((await _cipher(storage)).decrypt(raw[:_NONCE_BYTES], raw[_NONCE_BYTES:], None))
         )
-    except (ValueError, InvalidTag):
+    except ValueError, InvalidTag:
         raise expired_error() from None
     if state.ends <= now or await storage.get(_used_key(state)) is not None:
         raise expired_error()

@@ -226,7 +226,7 @@ def check_filter(setting: str, template: str, variables: Sequence[str]) -> None:
         raise InvalidRequest(f"invalid {setting}: it can contain {names}, and no other template actions")
     try:
         parse_filter(text, None, False, True, None, False)  # type: ignore[no-untyped-call]
-    except (LDAPInvalidFilterError, LDAPException):
+    except LDAPInvalidFilterError, LDAPException:
         raise InvalidRequest(f"invalid {setting}: not a filter such as (uid={{{{.Username}}}})") from None
 
 

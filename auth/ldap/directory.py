@@ -269,7 +269,7 @@ def _common_name(text: str) -> str:
     """Return the name of a group from its DN. Text that is not a DN is returned unchanged."""
     try:
         kind, value, _ = parse_dn(text)[0]
-    except (LDAPInvalidDnError, IndexError):
+    except LDAPInvalidDnError, IndexError:
         return text
     return _unescape_dn_value(value) if kind.lower() == "cn" else text
 

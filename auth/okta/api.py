@@ -87,7 +87,7 @@ class Okta:
             page = await self._request_json("GET", url, links=links)
             try:
                 names += [str(group["profile"]["name"]) for group in page]
-            except (KeyError, TypeError):
+            except KeyError, TypeError:
                 raise ApiError("Okta's groups response cannot be read") from None
             if "next" not in links:
                 break
@@ -117,7 +117,7 @@ class Okta:
                 result=str(response.get("factorResult", "")),
                 number=None if number is None else int(number),
             )
-        except (AttributeError, KeyError, TypeError, ValueError):
+        except AttributeError, KeyError, TypeError, ValueError:
             raise ApiError("Okta's response cannot be read: check org_name and base_url") from None
 
     async def _request_json(

@@ -91,7 +91,7 @@ class _Exchange(asyncio.DatagramProtocol):
                 )
             else:
                 self.response.set_result(reply)
-        except (PacketError, ValueError):
+        except PacketError, ValueError:
             self.discard_reason = "its response is not a RADIUS packet"
 
     def error_received(self, error: Exception) -> None:

@@ -138,7 +138,8 @@ def show(run: Invocation) -> int:
 
 def tune(run: Invocation) -> int:
     flags = [flag for flag in ("clear-reports", "notify") if run.flags.is_set(flag)]
-    body = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags} | _certificate_fields(run)
+    body: dict[str, Any] = {flag.replace("-", "_"): run.flags.get_bool(flag) for flag in flags}
+    body |= _certificate_fields(run)
     if not body:
         raise CommandError("Specify -certificates, -pki-mount, -notify=true, -notify=false or -clear-reports.", 1)
     with run.on_error(f"Error tuning {run.args[0]}"):

@@ -43,8 +43,8 @@ def check() -> None:
     if is_hidden(python):
         raise CommandError(
             f"The service cannot read the Python installation in {python}, because of its sandbox or the directory's "
-            "permissions. Install Caveau again in a new virtual environment that uses the system's Python: "
-            "/usr/bin/python3 -m venv DIRECTORY"
+            "permissions. Install Caveau again in a new virtual environment, with a Python that is in /usr or /opt and "
+            "that all users can read."
         )
 
 

@@ -98,7 +98,7 @@ def _render_template(file: File, source: str, fields: dict[str, Any]) -> str:
         return element
 
     scratch = template.Scratch().as_struct()
-    functions: dict[str, Callable[..., Any]] = {**template.FUNCTIONS, "index": index, "scratch": lambda: scratch}
+    functions: dict[str, Callable[..., Any]] = dict(template.FUNCTIONS, index=index, scratch=lambda: scratch)
     unsupported = dict.fromkeys(("secret", "secrets", "pkiCert"), f"name the secret in {FILE_NAME}, and write .FIELD")
     advice = ""
     if file.delimiters[0] in ("", "{{"):

@@ -22,7 +22,7 @@ from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Any, ClassVar, Generic, TypeVar
+from typing import Any, ClassVar
 
 from ...common.errors import CaveauError, Conflict, InvalidRequest, Unavailable
 from ...common.records import record_class
@@ -42,9 +42,6 @@ from .pending import (
 )
 
 _log = logging.getLogger(__name__)
-
-
-R = TypeVar("R", bound=AutomatedRotation)
 
 
 @record_class(frozen=True, slots=True)
@@ -80,7 +77,7 @@ class AccountEngine(Engine):
             self.retry_later(storage, id)
 
 
-class PasswordRotator(ABC, Generic[R]):
+class PasswordRotator[R: AutomatedRotation](ABC):
     """Rotates the passwords of one kind of account, whose records are stored in the mount of ``engine``."""
 
     kind: ClassVar[str]
@@ -156,7 +153,7 @@ class PasswordRotator(ABC, Generic[R]):
         """
         yield
 
-    def on_rotated(self, name: str, account: Account, record: R) -> None:
+    def on_rotated(self, name: str, account: Account, record: R) -> None:  # noqa: B027 - optional
         """Handle a successful rotation. This hook runs after the new password has been stored in ``record``."""
 
     # Methods that engines call

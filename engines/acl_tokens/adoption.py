@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64encode
+from typing import Any
 
 from ...framework.adoption import NewMount, OldMount, report_unknown, seconds, skip_on_error
 from ...framework.toolkit.stored_config import KEY
@@ -53,8 +54,9 @@ async def _adopt_nomad(old: OldMount, new: NewMount) -> None:
     if stored := old.json(_ACCESS_KEY):
         with skip_on_error(new, _ACCESS_KEY):
             length = stored.get("max_token_name_length") or 0
-            settings = {name: stored.get(name) or "" for name in NomadAccess.specs()}
-            await new.put(KEY, NomadAccess(**settings | {"max_token_name_length": length}).dump())
+            settings: dict[str, Any] = {name: stored.get(name) or "" for name in NomadAccess.specs()}
+            settings["max_token_name_length"] = length
+            await new.put(KEY, NomadAccess(**settings).dump())
     if stored := old.json(_LEASE_CONFIG_KEY):
         with skip_on_error(new, _LEASE_CONFIG_KEY):
             lifetime = LeaseConfig(seconds(stored.get("ttl")), seconds(stored.get("max_ttl")))

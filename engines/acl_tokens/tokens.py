@@ -16,7 +16,7 @@ from .access import A, AccessRoutes
 R = TypeVar("R", bound=Settings)
 
 
-class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):
+class TokenRoutes(AccessRoutes[A], RoleRoutes[R], Generic[A, R]):  # noqa: UP046 - A is shared with AccessRoutes
     """Base class of the Consul and Nomad engines."""
 
     @read("creds/{name}", writes=True, external=True)

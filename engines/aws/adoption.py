@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ...common.errors import InvalidRequest
 from ...framework.adoption import NewMount, OldMount, epoch_seconds, report_unknown, seconds, skip_on_error
@@ -18,7 +18,6 @@ from .static_roles import StaticRole
 if TYPE_CHECKING:
     from .aws import Aws
 
-S = TypeVar("S", bound=Settings)
 _NANOSECONDS_PER_SECOND = 10**9
 _KNOWN_ROLE_FIELDS = {*Role.specs(), "credential_types", "invalid_data", "prohibit_flexible_cred_path", "version"}
 _DURATION_FIELDS = ("default_sts_ttl", "identity_token_ttl", "max_sts_ttl", "rotation_period", "rotation_window")
@@ -58,7 +57,7 @@ async def _store_config(view: View, engine: Aws, config: RootConfig) -> None:
     engine.store_config(view, RootConfig(), config)
 
 
-def _convert_settings(settings_class: type[S], stored: Mapping[str, Any], **extra: Any) -> S:
+def _convert_settings[S: Settings](settings_class: type[S], stored: Mapping[str, Any], **extra: Any) -> S:
     """Build and validate settings from the stored fields that have the same names in Vault, plus ``extra``."""
     fields = {name: stored[name] for name in settings_class.specs() if stored.get(name) is not None}
     for name in _DURATION_FIELDS:

@@ -102,7 +102,7 @@ def _merge_policies(documents: Iterable[str]) -> str:
     for document in documents:
         try:
             statement = loads(document.encode())["Statement"]
-        except (ValueError, TypeError, LookupError):
+        except ValueError, TypeError, LookupError:
             raise AwsError("an IAM policy document is not a JSON object with a Statement element", status=400) from None
         statements += statement if isinstance(statement, list) else [statement]
     return dumps({"Version": _POLICY_LANGUAGE_VERSION, "Statement": statements}).decode()

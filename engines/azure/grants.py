@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Mapping, Sequence
-from typing import Any, TypeAlias
+from typing import Any
 
 from ...clouds.azure.api import AzureClient
 from ...common.errors import InvalidRequest
 from ...framework.clients.json_api import ApiError
 from ...framework.wire import LIST, STRING, Wire
 
-Grant: TypeAlias = Mapping[str, str]
+type Grant = Mapping[str, str]
 """A role with ``role_name``, ``role_id`` and ``scope``, or a group with ``group_name`` and ``object_id``."""
 
 API_VERSION = {"api-version": "2022-04-01"}

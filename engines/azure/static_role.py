@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Annotated, Any, TypeAlias
+from typing import Annotated, Any
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
@@ -15,7 +15,7 @@ from .role import Metadata
 
 _HOUR, _TWO_YEARS = 3600, 17520 * 3600
 
-StaticSecret: TypeAlias = Mapping[str, Any]
+type StaticSecret = Mapping[str, Any]
 """A secret with its ``application``, ``key_id``, ``text`` (empty: unknown), and the times ``starts`` and ``ends``, in
 seconds since the epoch. ``lockdown`` is ``System.last_lockdown`` from when it was created."""
 

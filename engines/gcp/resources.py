@@ -123,7 +123,7 @@ def parse(name: str) -> Resource:
             if _VERSION.fullmatch(segments[0]):
                 version = segments.pop(0)
         return _build_resource(name, _ALIASES.get(service, service), version, segments)
-    except (ValueError, LookupError):
+    except ValueError, LookupError:
         raise InvalidRequest(
             f"invalid resource {name[:256]!r}: use its full name, such as //pubsub.googleapis.com/projects/P/topics/T"
         ) from None

@@ -30,9 +30,8 @@ async def adopt(engine: Engine, old: OldMount, new: NewMount) -> None:
         with skip_on_error(new, key):
             stored = old.json(key)
             report_unknown(new, key, stored, {*Role.specs(), "name"})
-            role = Role(
-                **_known_fields(Role, stored) | {setting: seconds(stored.get(setting)) for setting in _TTL_FIELDS}
-            )
+            ttls: dict[str, Any] = {setting: seconds(stored.get(setting)) for setting in _TTL_FIELDS}
+            role = Role(**_known_fields(Role, stored) | ttls)
             await new.put(f"role/{name}", role.dump())
             try:
                 role.check()

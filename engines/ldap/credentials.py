@@ -105,7 +105,7 @@ class CredentialRoutes(RoleRoutes, Leftovers):
         internal = lease.internal
         try:
             unapplied = await self._apply_deletion(internal["deletion_ldif"], internal)
-        except (ChangeRejected, InvalidRequest):
+        except ChangeRejected, InvalidRequest:
             role = await self._load_latest_role(internal["name"])
             if role is None or role.deletion_ldif == internal["deletion_ldif"]:
                 raise

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from functools import cached_property, lru_cache
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import orjson
 from cryptography import x509
@@ -36,8 +36,6 @@ from .signature_algorithms import is_signed_by
 CRL_SIGNING, ISSUING = "crl-signing", "issuing-certificates"
 USAGES = (CRL_SIGNING, ISSUING, "ocsp-signing", "read-only")
 DEFAULT = "default"
-
-E = TypeVar("E", bound=x509.ExtensionType)
 
 
 class UnknownReference(InvalidRequest):
@@ -182,13 +180,13 @@ class Issuer:
         usage = self._extension(x509.KeyUsage)
         return usage is None or usage.crl_sign
 
-    def _extension(self, kind: type[E]) -> E | None:
+    def _extension[E: x509.ExtensionType](self, kind: type[E]) -> E | None:
         """Return the value of the certificate's extension of the type ``kind``, or None if it is absent or
         malformed.
         """
         try:
             return self.certificate.extensions.get_extension_for_class(kind).value
-        except (x509.ExtensionNotFound, ValueError):
+        except x509.ExtensionNotFound, ValueError:
             return None
 
     @cached_property
@@ -470,7 +468,7 @@ def subject_key_identifier(certificate: x509.Certificate) -> bytes:
     """Return the subject key identifier from the extension, or compute it from the key (RFC 5280, section 4.2.1.2)."""
     try:
         return certificate.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value.digest
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return key_identifier(spki(cast(PublicKey, certificate.public_key())))
 
 
@@ -482,7 +480,7 @@ def claimed_authority(certificate: x509.Certificate) -> str:
     """Return the ``authority_id`` of the name and the key identifier that a certificate states for its issuer."""
     try:
         key_id = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         key_id = None
     if key_id is None and certificate.issuer == certificate.subject:
         key_id = subject_key_identifier(certificate)

@@ -166,7 +166,7 @@ def _authority_key_id(der: bytes) -> str:
     try:
         extensions = load_certificate(der).extensions
         identifier = extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value.key_identifier
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return ""
     return (identifier or b"").hex(":")
 
@@ -189,7 +189,7 @@ def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
     try:
         sans = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
         hosts = sans.get_values_for_type(x509.DNSName)
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         hosts = []
     key = certificate.public_key()  # Any type or size is possible if a foreign certificate was revoked.
     type_, bits = key_type_and_bits(key) if isinstance(key, PublicKey) else ("unknown", 0)

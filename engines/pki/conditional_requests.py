@@ -55,5 +55,5 @@ def _parse_if_modified_since(header: str) -> float:
     """Parse an ``If-Modified-Since`` header to seconds since the epoch. Returns 0 if it is missing or invalid."""
     try:
         return parsedate_to_datetime(header).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0

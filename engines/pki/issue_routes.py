@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import field
-from typing import Annotated
+from typing import Annotated, Any
 
 from cryptography import x509
 
@@ -123,12 +123,13 @@ class IssueRoutes(IssuanceBase):
         """Sign a CSR verbatim, with any names. Grant this only to clients that may obtain any certificate."""
         responses.check_format(p.format)
         role = await self.require_role(req.storage, p.role) if p.role else ALLOW_ALL
-        role = RoleFields(**{name: getattr(role, name) for name in FIELDS} | {
+        overrides: dict[str, Any] = {
             "key_usage": p.key_usage, "ext_key_usage": p.ext_key_usage, "ext_key_usage_oids": p.ext_key_usage_oids,
             "signature_bits": p.signature_bits or role.signature_bits, "use_pss": p.use_pss or role.use_pss,
             "basic_constraints_valid_for_non_ca": p.basic_constraints_valid_for_non_ca,
             "policy_identifiers": [],  # Policies would assert that the role's checks were applied.
-        })  # fmt: skip
+        }  # fmt: skip
+        role = RoleFields(**{name: getattr(role, name) for name in FIELDS} | overrides)
         issuer_ref = _issuer_ref(req, p, role) if p.role else p.issuer_ref
         (await self.authorities(req.storage)).signer(issuer_ref, self.clock.time())  # Report issuer errors first.
         csr = await self.parse_verified_csr(pem.request(p.csr))

@@ -6,7 +6,7 @@ import ipaddress
 import re
 from collections.abc import Iterable
 from dataclasses import field, replace
-from typing import Any, TypeVar
+from typing import Any
 
 import idna
 from cryptography import x509
@@ -18,7 +18,6 @@ from ...framework.messages import Request
 
 Address = ipaddress.IPv4Address | ipaddress.IPv6Address
 
-T = TypeVar("T")
 
 MAX_NAMES = 1000
 _MAX_NAME_LENGTH = 253
@@ -138,7 +137,7 @@ class Names:
         ]
 
 
-def unique(names: Iterable[T]) -> tuple[T, ...]:
+def unique[T](names: Iterable[T]) -> tuple[T, ...]:
     return tuple(dict.fromkeys(names))
 
 
@@ -153,7 +152,7 @@ def host_name(name: str) -> str:
             return ""
         try:
             rest = idna.encode(rest, uts46=True).decode()
-        except (idna.IDNAError, UnicodeError):
+        except idna.IDNAError, UnicodeError:
             return ""
     return star + rest if len(rest) <= _MAX_NAME_LENGTH and _DNS.fullmatch(rest) else ""
 

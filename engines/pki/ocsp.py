@@ -89,7 +89,7 @@ class OcspRoutes(CrlStore):
             request = ocsp.load_der_ocsp_request(body)
             algorithm = request.hash_algorithm
             nonce = _nonce(request)
-        except (ValueError, UnsupportedAlgorithm, NotImplementedError, DuplicateExtension):
+        except ValueError, UnsupportedAlgorithm, NotImplementedError, DuplicateExtension:
             return _error_response(ocsp.OCSPResponseStatus.MALFORMED_REQUEST)
         hash_sizes = {len(request.issuer_name_hash), len(request.issuer_key_hash)}
         if request.serial_number < 0 or hash_sizes != {algorithm.digest_size}:
@@ -155,7 +155,7 @@ def _nonce(request: ocsp.OCSPRequest) -> OCSPNonce | None:
     """Return the nonce of a request. The response repeats it, to prove that it is not an old one (RFC 9654)."""
     try:
         nonce = request.extensions.get_extension_for_class(OCSPNonce).value
-    except (ExtensionNotFound, ValueError):
+    except ExtensionNotFound, ValueError:
         return None
     return nonce if 1 <= len(nonce.nonce) <= 128 else None
 

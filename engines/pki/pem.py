@@ -120,7 +120,7 @@ def is_authority(certificate: x509.Certificate) -> bool:
     """Return whether ``certificate`` is a CA certificate, which may issue others."""
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
-    except (x509.ExtensionNotFound, ValueError):
+    except x509.ExtensionNotFound, ValueError:
         return False
 
 
@@ -164,7 +164,7 @@ def _parse_pkcs7(der: bytes, description: str) -> list[x509.Certificate]:
 
     try:
         certificates = pkcs7.load_der_pkcs7_certificates(der)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise InvalidRequest(f"{description} cannot be read: it is malformed") from None
     return [
         _parse_certificate(parsed.public_bytes(Encoding.DER), f"certificate in the {description}")
@@ -197,7 +197,7 @@ def _parse_private_key(label: str, der: bytes, description: str) -> PrivateKey:
         raise InvalidRequest(f"{description} cannot be used: {PSS_KEY_MESSAGE}")
     try:
         key = load_private_key(der)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise InvalidRequest(f"{description} cannot be read: PKCS #8, PKCS #1 or SEC 1 is expected") from None
     if not isinstance(key, PrivateKey):
         raise InvalidRequest(f"{description} is of a kind that is not supported: use RSA, EC, Ed25519 or ML-DSA")

@@ -108,7 +108,7 @@ def _parse_revoked_entry(raw: Any, number: int) -> x509.RevokedCertificate:
         assert time is not None
     except KeyError as error:
         raise InvalidRequest(f"{label} is missing the field {error}") from None
-    except (ValueError, AssertionError, AttributeError):
+    except ValueError, AssertionError, AttributeError:
         raise InvalidRequest(
             f"{label}: serial_number must be hexadecimal, and revocation_time must be a timestamp such as "
             "2030-12-31T00:00:00Z"
@@ -128,7 +128,7 @@ def _parse_extensions(raw: Any, label: str) -> Extensions:
     for extension in raw if isinstance(raw, list) else [raw]:
         try:
             oid, value = str(extension["id"]), base64text.decode(extension["value"])
-        except (KeyError, TypeError, InvalidRequest):
+        except KeyError, TypeError, InvalidRequest:
             oid, value = "", b""
         if not is_oid(oid) or oid in ("2.5.29.20", "2.5.29.27", "2.5.29.35"):
             raise InvalidRequest(

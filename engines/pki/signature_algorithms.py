@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, ParamSpec, TypeVar, cast
+from typing import Any, cast
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature
@@ -17,9 +17,6 @@ from ...framework.concurrency.offload import run_external, run_in_thread
 from ..external_keys import ExternalPrivateKey
 from . import der
 from .keypairs import ML_DSA, PrivateKey, PublicKey, key_type_and_bits
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 Builder = x509.CertificateBuilder | x509.CertificateSigningRequestBuilder | x509.CertificateRevocationListBuilder
 Hash = hashes.SHA256 | hashes.SHA384 | hashes.SHA512
@@ -130,14 +127,14 @@ def is_signed_by(
     return True
 
 
-async def run_signing(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_signing[**P, T](key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``work``, which signs a small object with ``key``. Only RSA and external keys need a thread."""
     if isinstance(key, ExternalPrivateKey) or key_type_and_bits(key)[0] == "rsa":
         return await run_signing_in_thread(key, work, *args, **kwargs)
     return work(*args, **kwargs)
 
 
-async def run_signing_in_thread(key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+async def run_signing_in_thread[**P, T](key: PrivateKey, work: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Run ``work``, which signs with ``key``, in a thread. External keys have their own thread pool, so that a slow one
     does not delay local keys."""
     if isinstance(key, ExternalPrivateKey):

@@ -62,7 +62,7 @@ class PublicKey:
             key = load_ssh_public_key(f"{type_} {rest}".encode())
         except (UnsupportedAlgorithm, NotImplementedError) as error:  # The latter is raised for a compressed point.
             raise ValueError(str(error)) from None
-        bits = 256 if isinstance(key, ed25519.Ed25519PublicKey) else key.key_size
+        bits = key.key_size if isinstance(key, rsa.RSAPublicKey | ec.EllipticCurvePublicKey) else 256  # Ed25519
         if type_ == "ssh-rsa" and not _RSA_BITS[0] <= bits <= 16384:
             raise ValueError(f"an RSA key needs 2048 to 16384 bits, and this one has {bits}")
         return cls(type_, base64.b64decode(rest.split()[0]), bits)
@@ -99,7 +99,7 @@ def parse_private(text: str) -> PrivateKey:
             key = load_pem_private_key(data, None, unsafe_skip_rsa_key_validation=True)
     except TypeError:
         raise InvalidRequest("the private_key has a passphrase; remove it first, with ssh-keygen -p") from None
-    except (ValueError, UnsupportedAlgorithm, NotImplementedError):
+    except ValueError, UnsupportedAlgorithm, NotImplementedError:
         raise InvalidRequest("could not parse private_key provided value: use the file that ssh-keygen wrote") from None
     if isinstance(key, rsa.RSAPrivateKey) and not (
         _RSA_BITS[0] <= key.key_size <= _RSA_BITS[-1] and is_consistent(key)

@@ -151,7 +151,7 @@ def _normalize_address(text: str) -> str:
         address = ipaddress.ip_address(text)
     except ValueError:
         raise InvalidRequest(f'Invalid IP "{text[:64]}"') from None
-    return str((address.version == 6 and address.ipv4_mapped) or address)
+    return str((isinstance(address, ipaddress.IPv6Address) and address.ipv4_mapped) or address)
 
 
 def _is_address_allowed(role: RoleFields, address: str, *, anywhere: bool) -> bool:

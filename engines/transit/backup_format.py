@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
@@ -26,8 +26,6 @@ from ..rsa_keys import is_consistent
 from .key_material import check_public_key_type, check_size
 from .keytypes import KEY_TYPES, KeyType, pkcs8
 from .named_key import CONVERGENT, COUNTER_HMAC, HKDF_SHA256, Key, PublicKey, Version, public_text
-
-T = TypeVar("T")
 
 _TYPES = {
     "aes256-gcm96": 0, "ecdsa-p256": 1, "ed25519": 2, "rsa-2048": 3, "rsa-4096": 4, "chacha20-poly1305": 5,
@@ -96,7 +94,7 @@ def _decode_backup(backup: str) -> tuple[Any, Any]:
     try:
         archive = json.loads(raw)
         return archive["policy"], (archive.get("archived_keys") or {}).get("keys")
-    except (ValueError, TypeError, LookupError, AttributeError, RecursionError):
+    except ValueError, TypeError, LookupError, AttributeError, RecursionError:
         raise InvalidRequest("the backup cannot be read") from None
 
 
@@ -105,7 +103,7 @@ async def parse(policy: Mapping[str, Any], archived: Sequence[Mapping[str, Any]]
     try:
         key = await run_in_thread(_parse_key, policy, archived)
     # The error could contain a secret.
-    except (ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError):
+    except ValueError, TypeError, LookupError, AttributeError, ArithmeticError, RecursionError:
         raise InvalidRequest("it is corrupted") from None
     # Each version is a separate job in the thread pool, so the work stops when the request times out or is cancelled.
     for version in key.versions.values():

@@ -45,7 +45,7 @@ async def encrypt(key: Key, items: list[Any]) -> dict[str, Any] | None:
         random = urandom(nonce_size * len(plaintexts))
         nonces = [random[start : start + nonce_size] for start in range(0, len(random), nonce_size)]
         ciphertexts = map(aead.encrypt, nonces, _decode_all(plaintexts), repeat(None))
-        return _json_results(head, map(add, nonces, ciphertexts), tail)
+        return _json_results(head, map(add, nonces, ciphertexts, strict=True), tail)
 
     return await _process(items, "plaintext", encrypt_chunk, _CIPHERTEXTS_PER_CHUNK)
 
@@ -59,7 +59,7 @@ async def decrypt(key: Key, items: list[Any]) -> dict[str, Any] | None:
         prefix = match[0]
         version, _ = key.split_versioned(prefix, "ciphertext")
         aead = _aead(key, key.versions[version])
-    except (IndexError, InvalidRequest, KeyError, TypeError, ValueError):
+    except IndexError, InvalidRequest, KeyError, TypeError, ValueError:
         return None
     if aead is None:
         return None
@@ -86,7 +86,7 @@ async def sign(key: Key, requested_version: int, items: list[Any]) -> dict[str, 
     try:
         version = key.select_version(requested_version, "signing")
         private = key.versions[version].private
-    except (InvalidRequest, KeyError):
+    except InvalidRequest, KeyError:
         return None
     assert isinstance(private, Ed25519PrivateKey)
     head = b'{"key_version":%d,"reference":"","signature":"vault:v%d:' % (version, version)
@@ -118,7 +118,7 @@ async def _process(
             if start:
                 await asyncio.sleep(0)
             results.append(process_chunk(values[start : start + chunk_size]))
-    except (InvalidTag, KeyError, TypeError, ValueError):
+    except InvalidTag, KeyError, TypeError, ValueError:
         return None
     return {"batch_results": orjson.Fragment(b"[%b]" % b",".join(results))}
 

@@ -68,7 +68,7 @@ def _ecdh_shared_secret(base: Version, peer_text: str) -> bytes:
     private = base.private
     try:
         peer = load_pem_public_key(peer_text.encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise InvalidRequest("failed to parse supplied peer public key PEM") from None
     if not isinstance(peer, EllipticCurvePublicKey) or not isinstance(private, EllipticCurvePrivateKey):
         raise InvalidRequest("supplied peer public key is not an ECDSA key")

@@ -37,7 +37,7 @@ def private_material(type_: KeyType, raw: bytes) -> bytes:
         return raw
     try:
         key = load_private_key(raw)
-    except (ValueError, TypeError, UnsupportedAlgorithm):
+    except ValueError, TypeError, UnsupportedAlgorithm:
         raise InvalidRequest("error parsing asymmetric key: it is not a private key in PKCS #8 and DER") from None
     check_public_key_type(type_, key.public_key())
     if isinstance(key, RSAPrivateKey) and not is_consistent(key):
@@ -49,7 +49,7 @@ def public_material(type_: KeyType, pem: str) -> bytes:
     """Convert a public key from PEM to SubjectPublicKeyInfo in DER. Raises InvalidRequest."""
     try:
         key = load_pem_public_key(pem.encode())
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         if "PRIVATE KEY-----" in pem:
             raise InvalidRequest("error parsing public key: it is a private key, which must be wrapped") from None
         raise InvalidRequest("error parsing public key: not in PEM format") from None

@@ -6,18 +6,13 @@ server implements for them. Durations are in nanoseconds, and fields named ``dat
 
 from __future__ import annotations
 
-from typing import Generic, TypeVar
-
 from ...framework.formats.protobuf import Message
-
-RequestT = TypeVar("RequestT", bound=Message)
-ResponseT = TypeVar("ResponseT", bound=Message)
 
 _NANOSECONDS_PER_SECOND = 10**9
 _MAX_DURATION_NANOSECONDS = 2**63 - 1
 
 
-class Method(Generic[RequestT, ResponseT]):
+class Method[RequestT: Message, ResponseT: Message]:
     """A gRPC method: its path, and the types of its messages."""
 
     def __init__(self, path: str, request: type[RequestT], response: type[ResponseT]) -> None:

@@ -51,7 +51,7 @@ def _find_git_dir(directory: Path) -> Path | None:
                 return git_path
             if is_file(git_path):  # a linked worktree, as git-sync uses
                 return ancestor / git_path.read_text().removeprefix("gitdir:").strip()
-        except (OSError, UnicodeDecodeError):
+        except OSError, UnicodeDecodeError:
             return None
     return None
 

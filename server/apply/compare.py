@@ -26,7 +26,7 @@ def is_equivalent(desired: Any, actual: Any) -> bool:
             return parse_bool(desired) is actual
         if isinstance(actual, int | float):
             return parse_duration(desired) == actual
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
     if isinstance(actual, list):
         return _is_equivalent_list(desired, actual)
@@ -64,7 +64,7 @@ def _is_equivalent_text(desired: Any, actual: str) -> bool:
         return False
     try:
         return parse_duration(desired) == parse_duration(actual)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False
 
 
@@ -77,7 +77,7 @@ def _is_equivalent_list(desired: Any, actual: list[Any]) -> bool:
             return False
     if not isinstance(desired, list):
         desired = [desired]
-    if len(desired) == len(actual) and all(map(is_equivalent, desired, actual)):
+    if len(desired) == len(actual) and all(map(is_equivalent, desired, actual, strict=True)):
         return True
     if not all(isinstance(item, str) for item in (*desired, *actual)):
         return False

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import field
-from typing import Any, TypeAlias
+from typing import Any
 
 from ...common.records import record_class
 
-Data: TypeAlias = dict[str, Any]
+type Data = dict[str, Any]
 
 
 class ConfigFilesError(ValueError):

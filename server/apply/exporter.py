@@ -10,7 +10,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from itertools import groupby
 from operator import itemgetter
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from ...common.host.files import write_private
 from ...framework.batches import BATCH_BYTES
@@ -58,7 +58,6 @@ Files = dict[str, dict[str, Any]]
 FilePart = tuple[str, dict[str, Any]]
 """The name of a file, and some of its objects. The parts of one file are consecutive."""
 
-T = TypeVar("T")
 
 _UNSAFE_FILE_CHARS: Final = re.compile(r"^\.|[^\w.-]")
 
@@ -253,7 +252,7 @@ def _sort_key(fields: Data) -> str:
     return json.dumps(fields, sort_keys=True, default=str)
 
 
-async def _unless_denied(request: Awaitable[T]) -> T | None:
+async def _unless_denied[T](request: Awaitable[T]) -> T | None:
     try:
         return await request
     except ApiError as error:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, ClassVar, Final, TypeVar
+from typing import Any, ClassVar, Final
 
 from ...framework.routes import Loss
 from .api import Api, ApiError
@@ -401,7 +401,6 @@ def _field_matches(name: str, desired: Any, actual: Any) -> bool:
 
 
 Fields = Mapping[str, Any]
-T = TypeVar("T")
 
 
 def request_for(generic_path: str, fields: Fields) -> Data:
@@ -418,7 +417,7 @@ def as_written(generic_path: str, actual: Data) -> Data:
     return (_lookup_path(_RESPONSE_CONVERTERS, generic_path) or dict)(actual)
 
 
-def _lookup_path(table: Mapping[str, T], generic_path: str) -> T | None:
+def _lookup_path[T](table: Mapping[str, T], generic_path: str) -> T | None:
     """Return the table's value for ``generic_path``, whose last segment may be an object name, or None."""
     return table.get(generic_path, table.get(f"{generic_path.rpartition('/')[0]}/{{}}"))
 

@@ -82,7 +82,7 @@ def _is_matching_root(pem: str, fields: Mapping[str, Any]) -> bool:
         certificate = x509.load_pem_x509_certificate(pem.encode())
         key, subject = certificate.public_key(), certificate.subject
         is_root = subject == certificate.issuer
-    except (ValueError, UnsupportedAlgorithm):  # an imported certificate may be unusual
+    except ValueError, UnsupportedAlgorithm:  # an imported certificate may be unusual
         return False
     key_classes = {"ec": ec.EllipticCurvePublicKey, "ed25519": ed25519.Ed25519PublicKey, "rsa": rsa.RSAPublicKey}
     common_names = [attribute.value for attribute in subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME)]

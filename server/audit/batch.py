@@ -116,7 +116,7 @@ def _parse_results(response: bytes, count: int) -> list[_Result]:
         results = [_parse_result(outcome) for item in parsed["items"] for outcome in item.values()]
         if len(results) == count:
             return results
-    except (AttributeError, KeyError, TypeError, ValueError):
+    except AttributeError, KeyError, TypeError, ValueError:
         pass
     raise EntryRejected(
         "the collector's response does not show which entries it accepted: check that the URI points to a bulk API"

@@ -87,7 +87,7 @@ class Broker(Devices):
         )
         try:
             record.response = response = await handle(request)
-        except (AuditFailed, Conflict):  # after a conflict, the parent request is retried
+        except AuditFailed, Conflict:  # after a conflict, the parent request is retried
             raise
         except self.handoff_errors:
             raise

@@ -67,7 +67,7 @@ class HttpDevice:
         if uri.scheme == "https":
             try:
                 context = client_context(read_certificates(ca_file) if ca_file else "")
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 raise InvalidRequest("tls_ca_file has no valid certificates") from None
         headers = {"Content-Type": "application/json" if body == "splunk" else "application/x-ndjson"} | headers
         if "user-agent" not in map(str.lower, headers):
@@ -171,6 +171,6 @@ def _parse_headers(text: str) -> dict[str, str]:
         for name, value in headers.items():
             if not name.isascii() or not value.isascii() or not (name + value).isprintable() or ":" in name:
                 raise ValueError
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         raise InvalidRequest('headers must be a JSON object such as {"Authorization": "Splunk TOKEN"}') from None
     return headers

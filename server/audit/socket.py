@@ -82,7 +82,7 @@ class SocketDevice(datagrams.SocketDeviceBase):
         peer.setblocking(False)
         try:
             return peer.recv(1 << 16) == b""
-        except (BlockingIOError, InterruptedError):
+        except BlockingIOError, InterruptedError:
             return False
         except OSError:
             return True

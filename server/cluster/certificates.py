@@ -191,7 +191,7 @@ class ClusterCa:
         """Return whether a certificate is from this CA, rather than from the previous one."""
         try:
             x509.load_der_x509_certificate(der).verify_directly_issued_by(self._certificate)
-        except (ValueError, InvalidSignature):
+        except ValueError, InvalidSignature:
             return False
         return True
 

@@ -12,7 +12,7 @@ import socket
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 from urllib.parse import urlsplit
 
 import orjson
@@ -45,9 +45,6 @@ _MAX_RESPONSE_BYTES = 4096
 _TIME_FIELD = "time?"  # sent with the node info; a node ignores an unknown name that ends in a question mark
 _PROBLEMS_FIELD = "problems?"
 HANDOVER_FIELD = "handover_key?"
-
-P = TypeVar("P", bound=asyncio.BaseProtocol)
-T = TypeVar("T")
 
 
 class ClusterNode(Listener):
@@ -161,7 +158,9 @@ class ClusterNode(Listener):
         """Return whether an accepted connection was verified with earlier credentials, whose CA may have leaked."""
         return transport.get_extra_info("sslcontext") is not self.tls.server
 
-    async def connect_to_leader(self, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+    async def connect_to_leader[P: asyncio.BaseProtocol](
+        self, protocol: Callable[[], P]
+    ) -> tuple[asyncio.Transport, P]:
         """Connect to the leader to forward requests. Returns transport and protocol, like ``loop.create_connection``.
 
         The peer is verified to be the last known leader. If it has lost leadership since, it reports that itself.
@@ -176,7 +175,9 @@ class ClusterNode(Listener):
             _log.info("node %s, the leader, cannot be reached at %s: %s", leader.id, leader.address, error)
             raise NotLeader(leader) from None
 
-    async def connect(self, server: Server, name: str, protocol: Callable[[], P]) -> tuple[asyncio.Transport, P]:
+    async def connect[P: asyncio.BaseProtocol](
+        self, server: Server, name: str, protocol: Callable[[], P]
+    ) -> tuple[asyncio.Transport, P]:
         """Connect to a member with mutual TLS and verify its node ID. ``name`` is the ALPN protocol name. Raises
         OSError.
         """
@@ -233,7 +234,7 @@ class ClusterNode(Listener):
             return cached
         try:
             info = from_stored(NodeInfo, await self.fetch_json(server, HELLO, _HELLO_TIMEOUT_SECONDS))
-        except (OSError, ValueError, TypeError, StoredByNewer):
+        except OSError, ValueError, TypeError, StoredByNewer:
             return None
         self._node_info_cache[server.id] = self.engine.status.term, info
         return info
@@ -249,12 +250,12 @@ class ClusterNode(Listener):
             return []
         return await self._fetch_from_leader(_PROBLEMS_FIELD, list) or []
 
-    async def _fetch_from_leader(self, field: str, convert: Callable[[Any], T]) -> T | None:
+    async def _fetch_from_leader[T](self, field: str, convert: Callable[[Any], T]) -> T | None:
         if (leader := self.engine.leader) is None or not leader.address:
             return None
         try:
             return convert((await self.fetch_json(leader, HELLO, _HELLO_TIMEOUT_SECONDS))[field])
-        except (OSError, ValueError, TypeError, KeyError):
+        except OSError, ValueError, TypeError, KeyError:
             return None
 
     async def fetch_json(self, server: Server, name: str, seconds: float) -> Any:

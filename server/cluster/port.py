@@ -127,7 +127,7 @@ class ClusterPort:
         loop = asyncio.get_running_loop()
         try:
             connection, _ = listening.accept()
-        except (BlockingIOError, ConnectionAbortedError):
+        except BlockingIOError, ConnectionAbortedError:
             return  # the other side has already disconnected
         except OSError as error:
             _log.error("failed to accept a cluster connection: %s", error.strerror)

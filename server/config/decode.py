@@ -170,7 +170,8 @@ class _Decoder(BlockReader):
         sets them.
         """
         values = self.read_fields(AuditConfig, block, "audit", {}, security_directives=directives(AuditConfig))
-        return AuditConfig(**{"type": type_, "path": path} | values, origin=f"{self.source}:{line}")
+        defaults: dict[str, Any] = {"type": type_, "path": path}
+        return AuditConfig(**defaults | values, origin=f"{self.source}:{line}")
 
     def read_apply(self, path: str, block: Block, line: int) -> ApplyConfig:
         values = self.read_fields(ApplyConfig, block, "apply", {}, security_directives=directives(ApplyConfig))

@@ -8,10 +8,10 @@ does not start unless the directive is disabled, because it would accept other c
 
 from __future__ import annotations
 
-from typing import Final, Literal, TypeAlias
+from typing import Final, Literal
 
-Level: TypeAlias = Literal["debug", "info", "warn", "error"]
-IgnoredDirectives: TypeAlias = "dict[str, tuple[Level, str]]"
+type Level = Literal["debug", "info", "warn", "error"]
+type IgnoredDirectives = dict[str, tuple[Level, str]]
 
 
 def _build_table(**levels: dict[str, str]) -> IgnoredDirectives:

@@ -65,7 +65,7 @@ def changes_that_need_a_restart(running: ServerConfig, reloaded: ServerConfig) -
         return []
     names = _changed_fields(old, new) - {"audits", "first_requests"}
     if len(old.listeners) == len(new.listeners):
-        names = (names - {"listeners"}).union(*map(_changed_fields, old.listeners, new.listeners))
+        names = (names - {"listeners"}).union(*map(_changed_fields, old.listeners, new.listeners, strict=True))
     return sorted(names)
 
 

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any
 
 from ...common.host.paths import is_directory, is_file
 from ...common.text import NOT_TEXT_MESSAGE, decode_file_text
@@ -20,8 +20,6 @@ from .directives import directives
 from .listener import ListenerConfig
 from .model import PEER, NotifyConfig, SealConfig, ServerConfig, UserLockoutConfig
 from .values import join_address, split_address
-
-_T = TypeVar("_T")
 
 
 def env_variable(name: str, environ: Mapping[str, str] = os.environ) -> str:
@@ -39,12 +37,12 @@ def load(paths: Iterable[str], environ: Mapping[str, str] = os.environ) -> Serve
     )
 
 
-def decode_each(
-    paths: Iterable[str], decoder: Callable[[str, str], _T], environ: Mapping[str, str] = os.environ
-) -> list[_T]:
+def decode_each[T](
+    paths: Iterable[str], decoder: Callable[[str, str], T], environ: Mapping[str, str] = os.environ
+) -> list[T]:
     """Call ``decoder`` with the text and name of each file. Raises ConfigError with the problems of all files."""
     check_permissions = _from_environment("ENABLE_FILE_PERMISSIONS_CHECK", environ)
-    documents: list[_T] = []
+    documents: list[T] = []
     problems: list[str] = []
     origin = ""
     for file in _find_files(tuple(paths), check_permissions):

@@ -7,17 +7,13 @@ Sealing discards it.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
 
 from ...framework.storage import ReadView
 from ...framework.stored_record import StoredRecord
 from ...framework.toolkit.intact_reads import IntactView
 
-T = TypeVar("T")
-R = TypeVar("R", bound=StoredRecord)
 
-
-class Setting(Generic[T]):
+class Setting[T]:
     """A stored setting. Read ``value`` at each use.
 
     ``new`` creates the default value. ``load`` receives the current value and reads the stored one from ``keys``, which
@@ -38,7 +34,7 @@ class Setting(Generic[T]):
         self.value = new()
 
     @classmethod
-    def of(cls, record: type[R], key: str) -> Setting[R]:
+    def of[R: StoredRecord](cls, record: type[R], key: str) -> Setting[R]:
         """Create a setting that is stored as a record at ``key``."""
 
         async def load(view: ReadView, before: R) -> R:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Sequence
 from ipaddress import IPv4Interface, IPv6Interface, ip_address, ip_interface, ip_network
 from itertools import groupby
 from pathlib import Path
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from ...common.formats.gotemplate import SyntaxProblem, TemplateSyntaxError, nodes, parse
 from ...common.formats.regex import Regex
@@ -28,7 +28,7 @@ class InterfaceAddress(NamedTuple):
     default: bool = False
 
 
-InterfaceAddresses: TypeAlias = Sequence[InterfaceAddress]
+type InterfaceAddresses = Sequence[InterfaceAddress]
 
 
 def render(text: str, places: InterfaceAddresses | None = None) -> str:
@@ -245,7 +245,7 @@ def _matches(place: InterfaceAddress, selector: str, pattern: str) -> bool:
                 return any(place.ip.version in _TYPES[alternative] for alternative in alternatives)
             case "flag" | "flags":
                 return _has_flags(place, alternatives)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         raise ValueError(f"{pattern[:64]!r} is not a valid value for the selector {selector}") from None
     raise ValueError(f"unknown selector {selector[:64]!r}")
 

@@ -11,7 +11,7 @@ import operator
 import re
 from collections.abc import Callable, Mapping
 from types import MappingProxyType
-from typing import Any, TypeAlias
+from typing import Any
 
 import orjson
 
@@ -19,9 +19,9 @@ from ...common.formats.hcl import Block, Octal, Value
 from ...common.records import record_class
 from ...framework.wire import INT, parse_bool, parse_duration, type_name
 
-Network: TypeAlias = ipaddress.IPv4Network | ipaddress.IPv6Network
+type Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 CERT_DECODER_NAMES = ("URL", "BASE64", "PEM", "DER", "RFC9440", "ENVOY")
-Headers: TypeAlias = Mapping[str, Mapping[str, str]]
+type Headers = Mapping[str, Mapping[str, str]]
 DEFAULT_PORT = 8200
 _ADDRESS_PATTERN = re.compile(r"(?:\[(?P<six>[^\[\]]*)\]|(?P<host>[^\[\]:]*))(?::(?P<port>\d{1,5}))?")
 

@@ -69,7 +69,7 @@ def client_certificates(request: HttpRequest, listener: ListenerConfig) -> tuple
         raise InvalidRequest(f"header {name} was sent more than once")
     try:
         return _decode_certificates(text, listener.x_forwarded_for_client_cert_decoders)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         raise InvalidRequest(f"header {name} has no certificate in the configured encoding") from None
 
 
@@ -79,7 +79,7 @@ def normalize_ip(address: str | bytes) -> str:
     IPv4-mapped addresses such as ``::ffff:192.0.2.1``, which dual-stack proxies report, are converted to IPv4.
     """
     ip = ipaddress.ip_address(address)
-    return str((ip.version == 6 and ip.ipv4_mapped) or ip)
+    return str((isinstance(ip, ipaddress.IPv6Address) and ip.ipv4_mapped) or ip)
 
 
 def is_in_networks(peer: str, networks: Iterable[Network]) -> bool:

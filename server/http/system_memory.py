@@ -31,7 +31,7 @@ def _memory_limits() -> Iterator[int]:
     for path in _CGROUP_MEMORY_LIMITS:
         try:
             yield int(path.read_text())
-        except (OSError, ValueError):  # no control groups, or no limit ("max")
+        except OSError, ValueError:  # no control groups, or no limit ("max")
             continue
     for kind in (resource.RLIMIT_DATA, resource.RLIMIT_AS):
         soft, _ = resource.getrlimit(kind)
@@ -45,5 +45,5 @@ def available_cpus() -> float:
     try:
         quota, period = _CGROUP_CPU_QUOTA.read_text().split()
         return min(count, int(quota) / int(period))
-    except (OSError, ValueError):  # no control groups, or no limit ("max")
+    except OSError, ValueError:  # no control groups, or no limit ("max")
         return count

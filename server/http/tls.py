@@ -6,7 +6,6 @@ import logging
 import os
 import re
 import ssl
-import sys
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NoReturn
@@ -136,7 +135,7 @@ def check_dates(listener: ListenerConfig) -> tuple[float, float] | None:
     log_missing_intermediate(listener.tls_cert_file)
     try:
         certificate = x509.load_pem_x509_certificate(Path(listener.tls_cert_file).read_bytes())
-    except (OSError, ValueError):  # OpenSSL has accepted it
+    except OSError, ValueError:  # OpenSSL has accepted it
         return None
     not_before, not_after, now = certificate.not_valid_before_utc, certificate.not_valid_after_utc, system_datetime()
     path = listener.tls_cert_file
@@ -168,12 +167,7 @@ def sent_certificates(tls: ssl.SSLObject) -> tuple[bytes, ...]:
     leaf = tls.getpeercert(binary_form=True)
     if leaf is None:
         return ()
-    if sys.version_info >= (3, 13):  # pragma: no cover - depends on the version of Python
-        chain = tls.get_unverified_chain()
-    else:  # pragma: no cover - the same method, before it became public
-        raw_chain = tls._sslobj.get_unverified_chain()  # type: ignore[attr-defined]
-        chain = [ssl.PEM_cert_to_DER_cert(certificate.public_bytes()) for certificate in raw_chain or ()]
-    return (leaf, *chain[1:_MAX_CHAIN_LENGTH])
+    return (leaf, *tls.get_unverified_chain()[1:_MAX_CHAIN_LENGTH])
 
 
 def _config_error(listener: ListenerConfig, message: str) -> ConfigError:

@@ -227,7 +227,7 @@ class Accounts:
         mount = await self._mount_of(req, login)
         try:
             return (await mount.call_engine(root_view(req), "read", f"users/{login.username}")).data
-        except (NotFound, UnsupportedPath):  # The latter means that no login could have this name either.
+        except NotFound, UnsupportedPath:  # The latter means that no login could have this name either.
             return None
 
     async def delete(self, req: CoreRequest, login: Login) -> bool:

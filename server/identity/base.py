@@ -119,7 +119,7 @@ def check_metadata(pairs: Mapping[str, str], label: str) -> Mapping[str, str]:
     return pairs
 
 
-def policy_fields(names: Iterable[str]) -> dict[str, tuple[str, ...]]:
+def policy_fields(names: Iterable[str]) -> dict[str, Any]:
     """Return the policy fields of an entity or group record for these policy names.
 
     Raises InvalidRequest for the root policy, which cannot be assigned through identity.

@@ -164,7 +164,7 @@ def _normalizer(normalize: Callable[[str], str] | None, to_lower_case: bool) -> 
 def _has_handler(mount: Mount, op: str, relative: str, handler: str) -> bool:
     try:
         return mount.engine.match(op, relative)[0].handler == handler
-    except (UnsupportedPath, UnsupportedOperation):
+    except UnsupportedPath, UnsupportedOperation:
         return False
 
 

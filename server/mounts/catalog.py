@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import field, replace
-from typing import Any, TypeAlias
+from typing import Any
 from urllib.parse import quote, unquote
 
 import orjson
@@ -23,7 +23,7 @@ from ...plugins import Kind
 
 KINDS: tuple[Kind, ...] = ("auth", "database", "secret")  # older clients send their numbers, from 1
 _PREFIX = "core/plugins/"
-VersionKey: TypeAlias = tuple[tuple[int, ...], bool, tuple[tuple[bool, int, str], ...]]
+type VersionKey = tuple[tuple[int, ...], bool, tuple[tuple[bool, int, str], ...]]
 
 _IDENTIFIERS = r"[0-9A-Za-z~-]+(?:\.[0-9A-Za-z~-]+)*"
 _VERSION = re.compile(rf"v?([0-9]+(?:\.[0-9]+)*)(?:-({_IDENTIFIERS}))?(?:\+({_IDENTIFIERS}))?", re.ASCII)

@@ -7,7 +7,7 @@ import secrets
 import uuid
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
-from typing import Annotated, Any, Final, Literal, NamedTuple, TypeAlias
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 import orjson
 
@@ -71,7 +71,7 @@ def _parse_ttl(raw: Any) -> int | None:
 
 
 _TTL = Wire("duration (sec)", {"type": "string"}, _parse_ttl, lambda: None, is_duration=True)
-_Names: TypeAlias = "tuple[str, ...] | None"
+type _Names = tuple[str, ...] | None
 _LIST = COMMA_STRINGS
 
 

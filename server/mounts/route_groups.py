@@ -11,7 +11,7 @@ import functools
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, fields, replace
 from importlib import import_module
-from typing import Any, ClassVar, NamedTuple, TypeVar, cast, dataclass_transform
+from typing import Any, ClassVar, NamedTuple, cast, dataclass_transform
 
 from ...common.errors import UnsupportedOperation, UnsupportedPath
 from ...framework import Context, Engine, Request, View
@@ -21,8 +21,6 @@ from ...framework.server_files import NO_FILES
 from ...storage.prefix import PrefixView
 from ...storage.restricted import RestrictedView
 from .mounts import Mount
-
-_Group = TypeVar("_Group", bound=Engine)
 
 
 @dataclass_transform(kw_only_default=True, eq_default=False, field_specifiers=(field,))
@@ -147,6 +145,6 @@ def route_method(engine: Engine, route: Route, name: str) -> Handler:
     return method
 
 
-def route_group(engine: Engine, group: type[_Group]) -> _Group:
+def route_group[Group: Engine](engine: Engine, group: type[Group]) -> Group:
     assert isinstance(engine, GroupedEngine)
-    return cast(_Group, engine._group_of(group.routes[0]))
+    return cast(Group, engine._group_of(group.routes[0]))

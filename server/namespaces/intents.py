@@ -242,7 +242,7 @@ class Intents(Folder[IntentEntry]):
         async with lock:
             try:
                 await self._store.run(partial(self._recover_in_txn, id_=id_), 1)
-            except (Sealed, StoreError):
+            except Sealed, StoreError:
                 raise
             except CaveauError as error:
                 text = str(error)[:MAX_ERROR_LENGTH]

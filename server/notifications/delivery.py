@@ -47,7 +47,7 @@ async def _run_sender(request: dict[str, object]) -> Outcome:
         return Outcome(*orjson.loads(output.splitlines()[-1]))
     except TimeoutError:
         return Outcome(False, f"sending it took more than {_TIMEOUT_SECONDS:g} seconds")
-    except (OSError, ValueError, TypeError, IndexError):
+    except OSError, ValueError, TypeError, IndexError:
         return Outcome(False, f"the process that sends it exited with status {await sender.wait()}")
     finally:
         with contextlib.suppress(ProcessLookupError):

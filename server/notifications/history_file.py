@@ -57,7 +57,7 @@ class HistoryFile:
             }  # fmt: skip
             ended = {kind: float(time) for kind, time in stored["ended"].items()}
             return History(episodes, ended, int(stored["attempts"]), float(stored["attempted"]))
-        except (ValueError, TypeError, KeyError, AttributeError):
+        except ValueError, TypeError, KeyError, AttributeError:
             return History()
 
     def save(self, history: History) -> None:

@@ -187,7 +187,7 @@ class Pipeline:
         the rate limits of the root namespace."""
         try:
             return await self._namespaces.select(request)
-        except (NotFound, Unavailable):
+        except NotFound, Unavailable:
             if self._current.quotas.limits_rates and _is_rate_limited(request):
                 root = self._namespaces.root
                 await self._enforce_rate_limit(root, *await resolve_request(root, request))
@@ -222,7 +222,7 @@ class Pipeline:
 
         try:
             result = await self._run(call)
-        except (InvalidRequest, PermissionDenied, RateLimited):
+        except InvalidRequest, PermissionDenied, RateLimited:
             log_if_login(call)
             raise
         if isinstance(result, Restart):
@@ -503,7 +503,7 @@ async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[s
     try:
         params, warnings = engine.load(route, call.captures, req.data)
         req.existing = await route_method(engine, route, route.exists)(req, params)
-    except (InvalidRequest, UnsupportedPath, StorageDamaged):
+    except InvalidRequest, UnsupportedPath, StorageDamaged:
         # The request has not been authorized yet, so only a caller who may create or update here sees this error.
         decide = partial(req.permissions.decide, path=req.acl_path, route=route, names=call.names, data=req.data)
         if not any(decide(op).allowed for op in ("create", "update")):

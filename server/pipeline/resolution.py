@@ -53,7 +53,7 @@ def _complete_path(request: LogicalRequest, resolved: ResolvedPath) -> LogicalRe
     # The value must not select another route, as method_id=generate would, or contain relative segments.
     try:
         full_route, full_captures = engine.match(request.op, full_path)
-    except (UnsupportedPath, UnsupportedOperation):
+    except UnsupportedPath, UnsupportedOperation:
         full_route, full_captures = None, {}
     if (
         full_route is not route

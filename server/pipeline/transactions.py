@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable
 from math import inf
-from typing import TypeAlias
 
 from ...common.errors import PermissionDenied, Sealed, StoreError, Unavailable
 from ...framework import Response
@@ -17,7 +16,7 @@ from ..access.requests.request import AfterCommit
 from .authorization import DENIED
 from .call import Call, Restart
 
-Execute: TypeAlias = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]
+type Execute = Callable[[Transaction, Call, list[AfterCommit]], Awaitable[Response | Restart]]
 """Executes a request in a transaction. The hooks that it adds to the list are called after the commit."""
 
 

@@ -339,6 +339,6 @@ def _convert_type(value: Any, kind: str) -> Any:
                 return [str(item) for item in value] if isinstance(value, list) else [str(value)]
             case "map":
                 return dict(value)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise InvalidRequest(f"the value from eval_source is not of type {kind}") from None
     return value

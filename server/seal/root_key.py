@@ -123,7 +123,7 @@ class RootKey:
         """Return the result of ``needs_migration`` without contacting a seal, or False if it is not known."""
         try:
             candidates = await self._candidate_seals()
-        except (InvalidRequest, StoreError):
+        except InvalidRequest, StoreError:
             return False
         if len(candidates) == 2:
             cached = self._wrapping_seal_cache

@@ -324,7 +324,7 @@ class SealCore:
         async with self.lock:
             if self.sealed:
                 return
-            if writes and self._migration_key is not None:  # pragma: no branch - Python 3.11 misreports this jump
+            if writes and self._migration_key is not None:
                 await self.root_key.migrate(self._migration_key)
                 self._migration_key = None
         # The check runs without the lock, so that an unresponsive seal blocks no operation, least of all sealing.

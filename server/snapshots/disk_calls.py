@@ -14,9 +14,7 @@ from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from threading import Lock, Thread
-from typing import Any, TypeVar
-
-T = TypeVar("T")
+from typing import Any
 
 _PROBE = "import os, sys; os.rmdir(os.path.join(sys.argv[1], '.caveau-probe'))"
 
@@ -25,7 +23,7 @@ _waiting: dict[Hashable, list[tuple[Future[Any], Callable[[], object]]]] = {}
 """The calls of each queue that has a thread. This outlasts a seal, as a blocked thread does."""
 
 
-async def call_on_disk(queue: Hashable, function: Callable[..., T], *arguments: object) -> T:
+async def call_on_disk[T](queue: Hashable, function: Callable[..., T], *arguments: object) -> T:
     """Call ``function`` in a thread, after the earlier calls of ``queue``, which usually is a directory.
 
     A cancellation returns immediately. However often the caller retries, a queue blocks at most one thread.
@@ -37,7 +35,7 @@ class _Queue(Executor):
     def __init__(self, name: Hashable) -> None:
         self._name = name
 
-    def submit(self, function: Callable[..., T], /, *arguments: Any, **options: Any) -> Future[T]:
+    def submit[T](self, function: Callable[..., T], /, *arguments: Any, **options: Any) -> Future[T]:
         result = Future[T]()
         with _lock:
             if self._name not in _waiting:

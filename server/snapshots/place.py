@@ -7,11 +7,9 @@ import os
 from collections.abc import Callable, Hashable
 from contextlib import suppress
 from pathlib import Path
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 from .disk_calls import call_on_disk
-
-T = TypeVar("T")
 
 LOOKUP_TIMEOUT_SECONDS = 2.0  # a disk that hangs must not hold up the schedules of other disks
 
@@ -49,7 +47,7 @@ class Place(NamedTuple):
     async def is_below(self, directory: str) -> bool:
         return self.is_local and bool(await self._look_up(lambda path: path.is_relative_to(directory)))
 
-    async def _look_up(self, function: Callable[[Path], T]) -> T | None:
+    async def _look_up[T](self, function: Callable[[Path], T]) -> T | None:
         """Call ``function`` with the resolved path. This has its own queue, so it does not wait for a copy."""
         with suppress(TimeoutError):
             async with asyncio.timeout(LOOKUP_TIMEOUT_SECONDS):
@@ -62,7 +60,7 @@ def _identity(path: Path) -> Hashable | None:
     for parent in (path, *path.parents):
         try:
             status = parent.stat()
-        except (FileNotFoundError, NotADirectoryError, PermissionError):
+        except FileNotFoundError, NotADirectoryError, PermissionError:
             continue
         except OSError:
             break

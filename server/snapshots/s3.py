@@ -177,7 +177,7 @@ class Bucket:
                     return _Object(fields.get("Size", ""), fields.get("ETag", "").strip('"'))
         return None
 
-    async def get(self, clock: Clock, name: str) -> AsyncGenerator[bytes, None]:
+    async def get(self, clock: Clock, name: str) -> AsyncGenerator[bytes]:
         """Download an object in chunks."""
         async with self._request(clock, "GET", name) as response:
             async for chunk in response.content.iter_chunked(_CHUNK_BYTES):
@@ -364,7 +364,7 @@ async def _read_response(response: ClientResponse) -> bytes:
     return text
 
 
-async def _read_chunks(content: IO[bytes] | None) -> AsyncGenerator[bytes, None]:
+async def _read_chunks(content: IO[bytes] | None) -> AsyncGenerator[bytes]:
     if content is not None:
         content.seek(0)
         while chunk := await asyncio.to_thread(content.read, _CHUNK_BYTES):

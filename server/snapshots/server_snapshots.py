@@ -133,7 +133,7 @@ class ServerSnapshots:
         location = location_of(self.store)  # scripts expect no subdirectory next to an ``sqlite`` file
         return Scratch(self.store.scratch, removes_root=location is not None and not location.is_raft)
 
-    async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
+    async def save(self) -> tuple[dict[str, Any], AsyncGenerator[bytes]]:
         """Take a snapshot, and return its metadata and a stream of its file.
 
         The snapshot has the state at the time of this call, without later commits. All entries are verified first. If
@@ -172,7 +172,7 @@ class ServerSnapshots:
             _log.warning("%s; run `caveau operator verify`", reason)
         return meta, stream_archive(rows, contents, meta, seal_sums)
 
-    async def _save_suspended(self) -> tuple[dict[str, Any], AsyncGenerator[bytes, None]]:
+    async def _save_suspended(self) -> tuple[dict[str, Any], AsyncGenerator[bytes]]:
         """Like ``save``, for a suspended server. Nothing is healed, because that would wait for the seal lock."""
         barrier = self._seal.barrier
         await barrier.check_keyring()
@@ -313,7 +313,7 @@ class ServerSnapshots:
             raise InvalidRequest(f"{reason}: {_INCOMPLETE_ADVICE}")
         try:
             self._check_keys(archive)
-        except (InvalidRequest, Sealed):
+        except InvalidRequest, Sealed:
             return
 
         def find_damage() -> list[str]:

@@ -7,7 +7,7 @@ import os
 import threading
 from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from ...storage.data_file import StoredRows
 from ...storage.large_files import truncate_and_close
@@ -15,10 +15,8 @@ from ...storage.snapshots import archive_chunks
 from ...storage.snapshots.state import open_reader
 from ...storage.snapshots.survey import Survey
 
-T = TypeVar("T")
 
-
-async def run_to_end(work: Callable[[], T]) -> T:
+async def run_to_end[T](work: Callable[[], T]) -> T:
     """Run ``work`` in a thread. If this is cancelled, wait for the thread, so that its files can then be closed."""
     running = asyncio.ensure_future(asyncio.to_thread(work))
     try:
@@ -55,7 +53,7 @@ class StateCopy(StoredRows):
 
 async def stream_archive(
     copy: StoredRows, contents: Survey, meta: dict[str, Any], seal: Callable[[bytes], bytes]
-) -> AsyncGenerator[bytes, None]:
+) -> AsyncGenerator[bytes]:
     """Yield the snapshot archive in chunks, and close ``copy`` at the end. ``seal`` encrypts the checksums."""
     chunks = archive_chunks(contents.corrected(copy), contents.size, meta, seal)
     lock = threading.Lock()  # after a cancellation, a thread may still be reading

@@ -50,7 +50,7 @@ async def list_snapshots(schedule: Schedule, clock: Clock) -> list[StoredSnapsho
     return sorted(snapshots, key=lambda snapshot: snapshot.time, reverse=True)
 
 
-async def read_snapshot(schedule: Schedule, clock: Clock, name: str) -> AsyncGenerator[bytes, None]:
+async def read_snapshot(schedule: Schedule, clock: Clock, name: str) -> AsyncGenerator[bytes]:
     """Yield a snapshot of a schedule in chunks. Raises NotFound unless ``list_snapshots`` has it, and StoreError."""
     if not any(snapshot.file == name for snapshot in await list_snapshots(schedule, clock)):
         raise NotFound(f"the schedule {schedule.name} has no snapshot named {name[:128]!r}")
@@ -85,7 +85,7 @@ def _regular_files(directory: LocalDirectory) -> list[str]:
         raise StoreError(f"{directory.path}: {describe_os_error(error)}") from error
 
 
-async def _read_file(path: Path) -> AsyncGenerator[bytes, None]:
+async def _read_file(path: Path) -> AsyncGenerator[bytes]:
     """Yield the content of a regular file in chunks. Raises StoreError."""
     queue = _readers_of(path.parent)
     try:

@@ -12,7 +12,7 @@ import zlib
 from collections.abc import Callable, Collection, Mapping
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ...common.clock import Clock
 from ...common.errors import InvalidRequest, StoreError
@@ -26,7 +26,6 @@ from .place import Place
 if TYPE_CHECKING:
     from .s3 import Bucket
 
-T = TypeVar("T")
 
 _CHUNK_BYTES = 1 << 20
 _TIMESTAMP_PATTERN = r"\d{8}T\d{6}Z"
@@ -254,7 +253,7 @@ class LocalDirectory:
             sync_path(self.path)
         return True
 
-    async def _run_pruning_step(self, step: Callable[[Path], T], path: Path) -> T:
+    async def _run_pruning_step[T](self, step: Callable[[Path], T], path: Path) -> T:
         """Run a file operation for pruning in a thread, converting OSError to StoreError."""
         try:
             return await call_on_disk(self.path, step, path)
@@ -262,7 +261,7 @@ class LocalDirectory:
             raise StoreError(f"{self.path}: an old snapshot cannot be removed: {error.strerror}") from error
 
 
-Target: TypeAlias = "LocalDirectory | Bucket"
+type Target = LocalDirectory | Bucket
 """A snapshot destination. ``put`` stores a durable copy of a file, ``delete`` removes one, and ``names`` lists them.
 All raise StoreError. ``delete`` returns False if the file may be on another disk.
 Without ``replace``, ``put`` raises NameTaken if the name exists.

@@ -20,7 +20,7 @@ from .target import INCOMPLETE_SUFFIX
 
 _log = logging.getLogger("caveau.server.snapshots.undo")
 
-Take = Callable[[], Awaitable[tuple[Mapping[str, Any], AsyncGenerator[bytes, None]]]]
+Take = Callable[[], Awaitable[tuple[Mapping[str, Any], AsyncGenerator[bytes]]]]
 
 
 async def save_undo(copies: LocalCopies, take: Take, check_space: Callable[[], None]) -> str:
@@ -50,7 +50,7 @@ async def save_undo(copies: LocalCopies, take: Take, check_space: Callable[[], N
     return message
 
 
-async def _write(content: AsyncGenerator[bytes, None], path: Path, check_space: Callable[[], None]) -> None:
+async def _write(content: AsyncGenerator[bytes], path: Path, check_space: Callable[[], None]) -> None:
     partial = path.with_name(f"{path.name}.part")  # after a crash, it expires like the snapshot
 
     def finish(file: IncrementalSyncFile) -> None:

@@ -115,6 +115,6 @@ def _read_serial_number(file: str) -> str:
 
     try:
         number = x509.load_pem_x509_certificate(Path(file).read_bytes()).serial_number
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return ""
     return number.to_bytes((number.bit_length() + 7) // 8).hex(":")

@@ -136,7 +136,7 @@ class SealRoutes(RouteGroup):
             return
         # The request arrived while no token could be checked, so it must not undo an unseal that is in progress.
         async with self.seal_core.lock:
-            if not self.seal_core.sealed:  # pragma: no branch - Python 3.11 traces the next line in both cases
+            if not self.seal_core.sealed:
                 raise Unavailable("the server was being unsealed and could not check the token; try again")
 
     @update("step-down", sudo=True, writes=False)

@@ -66,7 +66,7 @@ class NamespaceSystem(System):
         """
         try:
             return super().match(op, path)
-        except (UnsupportedPath, UnsupportedOperation):
+        except UnsupportedPath, UnsupportedOperation:
             if any(route.regex.fullmatch(path) for route in System.routes_for(path) if not route.in_namespaces):
                 raise InvalidRequest("operation unavailable in namespaces") from None
             raise

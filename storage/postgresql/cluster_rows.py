@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from collections.abc import Collection, Mapping
 from dataclasses import fields
-from typing import Any, TypeVar
+from typing import Any
 
 import asyncpg
 import orjson
@@ -76,19 +76,16 @@ class DatabaseState:
     lease: Lease | None
 
 
-R = TypeVar("R", Lease, Member)
-
-
 def encode_row(record: Lease | Member) -> bytes:
     return orjson.dumps({field.name: getattr(record, field.name) for field in fields(record)})
 
 
-def _decode_row(record_type: type[R], row: bytes | None) -> R | None:
+def _decode_row[R: (Lease, Member)](record_type: type[R], row: bytes | None) -> R | None:
     """Parse a row, ignoring the fields that a newer release has added. Return None if it is missing or damaged."""
     try:
         values = orjson.loads(row or b"")
         return record_type(**{field.name: values[field.name] for field in fields(record_type)})
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return None
 
 
@@ -153,7 +150,7 @@ class ClusterSession:
             return state, None
         try:
             return state, changed_keys(changes or ())
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return state, None
 
     # Members

@@ -113,7 +113,7 @@ class Database:
                 # A single string is a single transaction. If several servers start together, one of them creates the
                 # tables.
                 await connection.execute("; ".join(self.statements))
-            except (asyncpg.UniqueViolationError, asyncpg.DuplicateTableError):
+            except asyncpg.UniqueViolationError, asyncpg.DuplicateTableError:
                 _log.info("another server has just created the tables")
             finally:
                 connection.terminate()

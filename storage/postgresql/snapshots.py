@@ -104,7 +104,7 @@ def restore_commit(database: Database, path: Path) -> Commit:
                 while (page := await asyncio.to_thread(_read_page, path, last_key))[0]:
                     await connection.execute(insert_sql, *page)
                     last_key = page[0][-1]
-        except (asyncpg.PostgresError, StoreError):  # after other errors, the writer closes the connection
+        except asyncpg.PostgresError, StoreError:  # after other errors, the writer closes the connection
             if not connection.is_closed():
                 await connection.execute("ROLLBACK")
             raise

@@ -25,7 +25,7 @@ Commit = Callable[[bytes, int], Awaitable[tuple[int, int]]]
 NotLeader or OutcomeUnknown."""
 
 
-def _read_chunks(path: Path) -> Generator[bytes, None, None]:
+def _read_chunks(path: Path) -> Generator[bytes]:
     """Yield the rows of a snapshot file as STAGE commands. Raises StoreError if it is damaged or not a snapshot."""
     try:
         with closing(connect(path)) as snapshot:

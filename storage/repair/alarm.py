@@ -47,7 +47,7 @@ class Alarm:
             return cls(str(stored["time"]), bool(stored["revoke_tokens"]), *details)
         except FileNotFoundError:
             return None
-        except (OSError, ValueError, KeyError, TypeError):
+        except OSError, ValueError, KeyError, TypeError:
             return cls()
 
     def save(self, file: Path) -> None:

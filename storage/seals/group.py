@@ -8,7 +8,7 @@ from base64 import b64encode
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import suppress
 from itertools import product
-from typing import Final, TypeVar
+from typing import Final
 
 import orjson
 
@@ -24,8 +24,6 @@ MULTISEAL_TYPE: Final = "multiseal"
 """The seal type of several seals combined, as in Vault."""
 _MAGIC = b"caveau seals 1\n"
 _PROBE = b"can this be wrapped"
-
-T = TypeVar("T")
 
 
 @record_class(frozen=True, slots=True)
@@ -188,7 +186,7 @@ ServerSeal = ShamirSeal | SealGroup
 """The seal of a server: either Shamir key shares, or a group of auto-unseal seals."""
 
 
-async def _gather_by_name(work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, StoreError]]:
+async def _gather_by_name[T](work: Mapping[str, Awaitable[T]]) -> tuple[dict[str, T], dict[str, StoreError]]:
     """Run ``work`` concurrently. Return the results and the StoreErrors, both by name."""
     succeeded: dict[str, T] = {}
     failures: dict[str, StoreError] = {}
@@ -212,7 +210,7 @@ def _split_by_seal(wrapped: bytes) -> dict[str, bytes]:
         return {}
     try:
         return {name: base64text.decode(part) for name, part in orjson.loads(wrapped[len(_MAGIC) :]).items()}
-    except (ValueError, TypeError, AttributeError, InvalidRequest):
+    except ValueError, TypeError, AttributeError, InvalidRequest:
         raise WrongSealKey("the stored value is damaged") from None
 
 

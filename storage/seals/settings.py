@@ -6,7 +6,6 @@ import os
 from collections.abc import Callable, Mapping
 from contextvars import ContextVar, copy_context
 from functools import cache, partial
-from typing import TypeVar
 
 from ...common.errors import InvalidRequest, NotSet
 from ...framework.wire import strip_pasted
@@ -25,7 +24,6 @@ _VERBATIM_SETTINGS = (
 )
 """White space can be part of these values, and without it an existing seal would not open."""
 
-_T = TypeVar("_T")
 _clean: ContextVar[Callable[[str], str]] = ContextVar("clean", default=str)
 
 
@@ -66,7 +64,7 @@ class Settings:
         warn_of_unknown(f'seal "{self._seal}"', self._block)
 
 
-def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T | None]]:
+def with_stripped_variant[T](create: Callable[[], T]) -> tuple[T, Callable[[], T | None]]:
     """Create a seal, and a function that returns its variant without white space around a plugin's settings, or None if
     they have none. Data that 0.4.0 sealed can need that variant."""
     values: list[str] = []
@@ -75,7 +73,7 @@ def with_stripped_variant(create: Callable[[], _T]) -> tuple[_T, Callable[[], _T
         values.append(value)
         return value
 
-    def create_with(clean: Callable[[str], str]) -> _T:
+    def create_with(clean: Callable[[str], str]) -> T:
         context = copy_context()
         context.run(_clean.set, clean)
         return context.run(create)

@@ -60,7 +60,7 @@ class ShamirSeal:
             raise StoreError("the wrapped root key was written by a newer Caveau, or is damaged")
         try:
             return self._cipher().decrypt(wrapped[1:13], wrapped[13:], _CONTEXT)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise WrongSealKey from None
 
     async def close(self) -> None:

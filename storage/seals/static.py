@@ -97,7 +97,7 @@ class StaticSeal:
         """
         try:
             return self._key(key_id).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise WrongSealKey(
                 f"the configured key {key_id!r} cannot decrypt the old server's data: the old server used a different "
                 "key with that ID"
@@ -152,6 +152,6 @@ def decode_key(raw: bytes) -> bytes | None:
     try:
         text = decode_file_text(raw).strip()
         key = binascii.unhexlify(text) if len(text) == 2 * _KEY_SIZE else base64text.decode(text, "")
-    except (ValueError, InvalidRequest):
+    except ValueError, InvalidRequest:
         return None
     return key if len(key) == _KEY_SIZE else None

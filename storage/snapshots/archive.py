@@ -64,7 +64,7 @@ class Archive:
 
 def archive_chunks(
     entries: Iterable[tuple[bytes, bytes]], size: int, meta: Mapping[str, Any], seal: Callable[[bytes], bytes]
-) -> Generator[bytes, None, None]:
+) -> Generator[bytes]:
     """Yield a snapshot file in non-empty chunks of about a megabyte.
 
     ``size`` is the sum of ``entry_size`` over ``entries``, and ``seal`` encrypts the checksums.

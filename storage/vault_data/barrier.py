@@ -44,7 +44,7 @@ def unwrap_root_key(copy: EntryCopy, key: bytes, prefix: str = "") -> bytes:
     ciphertext = blob.iv + blob.ciphertext
     try:
         (encoded_key,) = json.loads(AESGCM(key).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None))
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise WrongKeys("the unseal keys do not match this data, or too few were provided") from None
     return b64decode(encoded_key)
 
@@ -62,7 +62,7 @@ class OldBarrier:
             raise WrongKeys("no keyring found: check that the data is from an initialized server")
         try:
             keyring = json.loads(_decrypt_entry(AESGCM(root), path, raw))
-        except (InvalidTag, ValueError):
+        except InvalidTag, ValueError:
             raise WrongKeys(
                 "the unseal keys cannot decrypt the keyring: they may be older or newer than this data"
             ) from None

@@ -50,5 +50,5 @@ async def _decrypt_blob(seal: OpensOldData, blob: BlobInfo) -> bytes:
     data_key = await seal.unwrap_old(key.key_id, key.wrapped_key)
     try:
         return AESGCM(data_key).decrypt(ciphertext[:_NONCE_SIZE], ciphertext[_NONCE_SIZE:], None)
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise WrongSealKey from None

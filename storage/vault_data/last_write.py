@@ -29,7 +29,7 @@ def last_write(path: Path) -> float:
         if exists(path / "raft" / "raft.db"):
             return _last_log_time(path / "raft" / "raft.db") or (path / "vault.db").stat().st_mtime
         return latest_mtime(path)
-    except (OSError, ValueError, tarfile.TarError, msgpack.UnpackException):
+    except OSError, ValueError, tarfile.TarError, msgpack.UnpackException:
         return 0.0  # the error is reported when the data is read
 
 

@@ -105,7 +105,7 @@ def _read_file_storage(directory: Path) -> Iterator[tuple[str, bytes]]:
                 continue
             try:
                 value = b64decode(json.loads(raw)["Value"])
-            except (ValueError, KeyError, TypeError):
+            except ValueError, KeyError, TypeError:
                 if name.endswith(".temp"):  # a write that was interrupted
                     continue
                 raise Unreadable(f"{file} is damaged: it is not an entry of Vault's storage") from None

@@ -66,7 +66,7 @@ def exchange(server: Server, chunks: Iterable[bytes], method: str = "GET", timeo
                     break
                 connection.sendall(chunk)
                 sent += len(chunk)
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             pass  # The server may have responded before it closed the connection.
         response = read_response(connection, method)
     response.sent = sent
@@ -84,7 +84,7 @@ def read_response(connection: socket.socket, method: str = "GET") -> RawResponse
         try:
             response.begin()
             return RawResponse(response.status, {k.lower(): v for k, v in response.getheaders()}, response.read())
-        except (ConnectionError, http.client.HTTPException):
+        except ConnectionError, http.client.HTTPException:
             return RawResponse(CLOSED)
 
 

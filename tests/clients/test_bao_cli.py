@@ -388,7 +388,7 @@ def _compare_text(aspect: str, ours: str, theirs: str) -> list[Difference]:
     for pattern, name in _NOISE:
         mine, other = pattern.sub(name, mine), pattern.sub(name, other)
     words = mine.split(), other.split()
-    same = len(words[0]) == len(words[1]) and all(map(_is_same_word, *words))
+    same = len(words[0]) == len(words[1]) and all(map(_is_same_word, *words, strict=True))
     return [] if same else [Difference(aspect, mine, other)]
 
 

@@ -7,7 +7,7 @@ import itertools
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import hvac
 import pytest
@@ -23,7 +23,6 @@ pytestmark = [
     pytest.mark.timeout(1800),
 ]  # a busy machine needs minutes for two releases
 
-T = TypeVar("T")
 
 RETRYABLE_ERRORS = (requests.ConnectionError, hvac.exceptions.VaultDown)
 """Errors that common clients retry on: a node is restarting, or the cluster has just lost its leader."""
@@ -71,7 +70,7 @@ class UpgradeCluster(ThreeNodeCluster):
         return hvac.Client(self.nodes[name].address, token or self.token, timeout=60)
 
 
-def with_retries(call: Callable[[], T]) -> T:
+def with_retries[T](call: Callable[[], T]) -> T:
     """Return the result of ``call``, retrying on the errors that common clients retry on."""
     results: list[T] = []
 

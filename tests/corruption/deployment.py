@@ -102,7 +102,7 @@ class Node:
             self._connection.request(method, f"/v1/{path}", body and json.dumps(body), headers)
             response = self._connection.getresponse()
             return response.status, json.loads(response.read() or b"{}")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             self._connection.close()
             return 0, {}
 

@@ -136,7 +136,7 @@ def _extract_value(response: Response, json_path: str) -> str:
         value: Any = response.json
         for step in json_path.split("."):
             value = value[int(step)] if isinstance(value, list) else value[step]
-    except (ValueError, KeyError, IndexError, TypeError):
+    except ValueError, KeyError, IndexError, TypeError:
         return NOT_CAPTURED
     return str(value).replace("\n", "\\n")  # Escaped for use inside a JSON string.
 

@@ -157,7 +157,7 @@ class Cluster:
             connection.request(method, f"/v1/{path}", content, {"X-Vault-Token": token})
             with connection.getresponse() as response:
                 return response.status, json.loads(response.read() or b"{}")
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             connection.close()
             return 0, {}
 

@@ -40,7 +40,7 @@ class Client:
             self.connection.request(verb, f"/v1/{path}", None if body is None else json.dumps(body), headers)
             response = self.connection.getresponse()
             text = response.read()
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             raise ServerKilled from None
         return response.status, json.loads(text) if text else None
 

@@ -105,5 +105,5 @@ class LateWriteSearch:
         try:
             async with asyncio.timeout(self._rng.choice(_PATIENCE_SECONDS)):
                 return (await node.request(method, path, body))[0]
-        except (TimeoutError, aiohttp.ClientError):
+        except TimeoutError, aiohttp.ClientError:
             return None

@@ -114,7 +114,7 @@ class MembershipSearch:
                     status, response = await node.request(method, path, body or None, token)
                     if status != 403:
                         break
-        except (TimeoutError, aiohttp.ClientError):
+        except TimeoutError, aiohttp.ClientError:
             status, response = 0, "no response"
         if not path.startswith(("kv", "sys/unseal")):
             self._note(f"    {path} on {node.name}: {status} {'' if 200 <= status < 300 else response}")

@@ -1,7 +1,7 @@
-"""Builds the unchanged Dockerfile on a Docker daemon that has no network, with only Debian's and PyPI's packages.
+"""Builds the unchanged Dockerfile on a Docker daemon that has no network, and without a registry.
 
-Debian 13 with Debian's Python stands in for ``python:3.13-slim``. Its Python is in /usr instead of /usr/local, and has
-most extension modules built in. The release workflow tests the image that is built on the real base.
+Debian 13 with conda-forge's Python in /usr/local stands in for ``python:3.14-slim``. That Python has its own copies of
+libraries such as OpenSSL. The release workflow tests the image that is built on the real base.
 """
 
 from __future__ import annotations
@@ -9,14 +9,15 @@ from __future__ import annotations
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from caveau.tests.support.tools import require
 
-_BASE = "python:3.13-slim"
-_PYTHON_PREFIX = Path("/opt/python3.13")  # shared with .ci/other_python
+_BASE = "python:3.14-slim"
+_INSTALL_PYTHON = Path(__file__).parents[2] / ".ci/install_python"
 _INDEX_PORT = 8099  # on the loopback interface of the daemon's own network namespace
 _INDEX_URL = f"http://127.0.0.1:{_INDEX_PORT}"
 
@@ -64,7 +65,7 @@ def _import_base(source: Path, root: Path, debs: Path) -> None:
     # In its own namespaces, so that an interrupted run leaves no mounts for pytest's cleanup to descend into.
     _run(
         "unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc",
-        "mmdebstrap", "--variant=minbase", "--include=python3,python3-venv,ca-certificates,netbase,tzdata",
+        "mmdebstrap", "--variant=minbase", "--include=ca-certificates,netbase,tzdata",
         "--dpkgopt=force-unsafe-io", f"--customize-hook={download}",
         '--customize-hook=mkdir "$1/debs" && cp "$1"/var/cache/apt/archives/*.deb "$1/debs"', "trixie", root, *mirror,
     )  # fmt: skip
@@ -74,7 +75,7 @@ def _import_base(source: Path, root: Path, debs: Path) -> None:
     (debs / "Packages").write_text(_run("apt-ftparchive", "packages", ".", directory=debs))
     (root / "etc/apt/sources.list").write_text(f"deb [trusted=yes] {_INDEX_URL}/debs ./\n")
     (root / "etc/pip.conf").write_text(f"[global]\nno-index = true\nfind-links = {_INDEX_URL}/wheels/\n")
-    (root / "usr/local/bin/python").symlink_to("/usr/bin/python3")
+    _run(_INSTALL_PYTHON, root, "/usr/local")
     archive = root.with_suffix(".tar")
     _run("tar", "-C", root, "-cf", archive, ".")
     _run("docker", "import", "--change=ENV PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", archive, _BASE)
@@ -83,9 +84,6 @@ def _import_base(source: Path, root: Path, debs: Path) -> None:
 
 
 def _download_wheels(source: Path, wheels: Path, packages: Sequence[str]) -> None:
-    python = _PYTHON_PREFIX / "bin/python"  # pip chooses wheels and evaluates markers for the Python that runs it
-    if not python.exists():
-        _run("micromamba", "create", "-y", "-q", "-p", _PYTHON_PREFIX, "-c", "conda-forge", "python=3.13", "pip")
-    download = python, "-m", "pip", "download", "--quiet", f"--dest={wheels}"
+    download = sys.executable, "-m", "pip", "download", "--quiet", f"--dest={wheels}"
     _run(*download, "--require-hashes", "-r", source / "requirements-runtime.lock")
     _run(*download, "setuptools", *packages)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import ctypes
 import os
 import re
 import resource
@@ -93,11 +92,11 @@ class Installed:
         """Move this thread into the server's network namespace, so that the peers it starts share 127.0.0.1 with it."""
         wanted = self.run("readlink /proc/self/ns/net").strip()
         with open("/proc/thread-self/ns/net") as own, _find_namespace(wanted).open() as other:
-            _set_namespace(other.fileno())
+            os.setns(other)
             try:
                 yield
             finally:
-                _set_namespace(own.fileno())
+                os.setns(own)
 
 
 def _find_namespace(name: str) -> Path:
@@ -106,11 +105,6 @@ def _find_namespace(name: str) -> Path:
             if os.readlink(link / "ns/net") == name:
                 return link / "ns/net"
     raise LookupError(name)
-
-
-def _set_namespace(descriptor: int) -> None:
-    if ctypes.CDLL(None, use_errno=True).setns(descriptor, 0):  # os.setns needs Python 3.12
-        raise OSError(ctypes.get_errno(), "setns")
 
 
 @contextlib.contextmanager

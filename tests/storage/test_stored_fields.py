@@ -39,7 +39,7 @@ def record_modules() -> Iterator[tuple[ModuleType, ast.Module]]:
             name = ".".join(file.relative_to(ROOT).with_suffix("").parts)
             try:
                 module = importlib.import_module(f"caveau.{name.removesuffix('.__init__')}")
-            except (ModuleNotFoundError, MissingExtra):
+            except ModuleNotFoundError, MissingExtra:
                 if sys.version_info < (3, 15):
                     raise
                 continue  # The lock file has no libraries for CEL and Cassandra.

@@ -66,7 +66,6 @@ def unpack(folder: Path, release: str = OLDEST) -> list[str]:
     if result.returncode:
         pytest.skip(f"this clone lacks the released version: {result.stderr.decode().strip()}")
     with tarfile.open(fileobj=io.BytesIO(result.stdout)) as tar:
-        tar.extraction_filter = getattr(tarfile, "data_filter", None)  # Python 3.11.2 has none
         tar.extractall(folder)
     _install(folder, commit)
     return _command(folder)

@@ -103,7 +103,7 @@ class Elasticsearch(DatabaseServer):
         try:
             parts = urlsplit(settings.url)
             host, port = parts.hostname or "", parts.port or {"http": 80, "https": 443}[parts.scheme]
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             host, port = "", 0
         if not host or parts.username is not None:
             raise InvalidRequest("url must have the form https://HOST:9200")

@@ -14,12 +14,12 @@ from typing import Any
 from ....common.errors import CaveauError, InvalidRequest
 from ....framework import Params
 from ....framework.concurrency.tasks import wait_at_most
-from ....framework.formats.protobuf import Timestamp
+from ....framework.formats.protobuf import Message, Timestamp
 from ....plugins import PluginSpec
 from ....plugins.errors import PluginFailed
 from ....plugins.instance import PluginInstance
 from ....plugins.process import ProcessPool
-from ....plugins.proto import Method, RequestT, ResponseT, database
+from ....plugins.proto import Method, database
 from ....plugins.proto.struct import Struct
 from ...accounts.pending import UnverifiableRejection
 from . import Credential, DatabaseFailed, HostedServer, PluginRolledBack, Refused
@@ -170,7 +170,9 @@ class ExternalPluginServer(HostedServer):
         if self._denial:
             raise InvalidRequest(self._denial)
 
-    async def _call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
+    async def _call[RequestT: Message, ResponseT: Message](
+        self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = ""
+    ) -> ResponseT:
         """Call a gRPC method of the plugin, after waiting for any root rotation. ``secret`` is redacted from errors."""
         if not isinstance(request, database.DeleteUserRequest):
             self._check_allowed()
@@ -215,7 +217,9 @@ class _PluginConnection:
         with _convert_errors(self._details):
             await self._plugin.start()
 
-    async def call(self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = "") -> ResponseT:
+    async def call[RequestT: Message, ResponseT: Message](
+        self, method: Method[RequestT, ResponseT], request: RequestT, secret: str = ""
+    ) -> ResponseT:
         """Call a gRPC method of the database service and return its response. ``secret`` is redacted from errors."""
         with _convert_errors(self._details, secret):
             return await self._plugin.call(method, request)

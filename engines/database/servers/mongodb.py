@@ -365,7 +365,7 @@ def _ignored_tls_option(url: str, *, uses_tls: bool, is_off: bool) -> str:
             return name
         try:
             URI_OPTIONS_VALIDATOR_MAP["tls" if name == "ssl" else name](name, last_values[name])
-        except (KeyError, ValueError):
+        except KeyError, ValueError:
             return name
         except OSError:  # The driver reports a file that cannot be read.
             continue

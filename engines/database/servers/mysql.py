@@ -153,7 +153,7 @@ class MySql(BlockingServer):
                 await self.run_statements(statements, username)
             else:
                 await self._run([f"DROP USER {', '.join(accounts)}"])
-        except (DatabaseFailed, InvalidRequest):  # For example, MySQL does not drop the definer of a view.
+        except DatabaseFailed, InvalidRequest:  # For example, MySQL does not drop the definer of a view.
             await self._lock_out(username, ", ".join(accounts), revoke=not statements)
             raise
 

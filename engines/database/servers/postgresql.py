@@ -161,8 +161,9 @@ class PostgreSql(UrlServer):
         """Return whether PostgreSQL accepts the password ``secret`` for the user, even if the user may not connect to
         this database. Raises DatabaseFailed for errors other than a rejected login.
         """
+        login: dict[str, Any] = {"user": username, "password": secret}
         try:
-            session = await self._url.connect(**self._options | {"user": username, "password": secret})
+            session = await self._url.connect(**self._options | login)
         except asyncpg.InsufficientPrivilegeError:  # the password is right, but the user may not use this database
             return True
         except _DRIVER_ERRORS as error:

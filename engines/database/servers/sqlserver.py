@@ -145,7 +145,7 @@ class SqlServer(BlockingServer):
         if statements or self._contained:
             try:
                 await self.run_statements(statements or (self._statements.drop,), username)
-            except (DatabaseFailed, InvalidRequest):  # For example, the owner of a schema cannot be dropped.
+            except DatabaseFailed, InvalidRequest:  # For example, the owner of a schema cannot be dropped.
                 with contextlib.suppress(DatabaseFailed):
                     await self.run_statements((self._statements.disable,), username)
                 raise

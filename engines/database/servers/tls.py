@@ -50,7 +50,7 @@ def _pem_json_to_bundle(text: str) -> str:
         data = loads(text.encode())
         chain = data.get("ca_chain") or [data.get("issuing_ca", "")]
         return "\n".join([data.get("private_key", ""), data.get("certificate", ""), *chain]).strip()
-    except (ValueError, AttributeError, TypeError):
+    except ValueError, AttributeError, TypeError:
         raise InvalidRequest(
             "pem_json must be a JSON object with the string fields certificate, private_key and issuing_ca"
         ) from None

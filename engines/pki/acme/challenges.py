@@ -58,7 +58,7 @@ def _parse_target(url: str) -> SplitResult:
         target = urlsplit(url)
         if target.hostname and (target.port or _PORTS[target.scheme]) in _PORTS.values():
             return target
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         pass
     raise ConnectionFailed("redirects must use http or https, on port 80 or 443")
 

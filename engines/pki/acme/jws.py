@@ -101,7 +101,7 @@ def public_jwk(document: Any) -> Jwk:
         raise BadPublicKey(f"keys on {jwk['crv'][:32]!r} are not supported; use P-256, P-384, P-521, Ed25519 or RSA")
     try:
         key = public_key(jwk)
-    except (ValueError, UnsupportedAlgorithm):
+    except ValueError, UnsupportedAlgorithm:
         raise BadPublicKey("jwk is not a valid public key") from None
     if isinstance(key, RSAPublicKey) and key.key_size not in _RSA_BITS:
         raise BadPublicKey(f"RSA keys must have {_RSA_BITS[0]} to {_RSA_BITS[-1]} bits")

@@ -102,7 +102,7 @@ async def probe_resolver(server: str) -> None:
     address, port = parse_resolver(server)
     try:
         await asyncquery.udp(message.make_query("localhost.", "A"), address, _PROBE_TIMEOUT_SECONDS, port)
-    except (DNSException, OSError):
+    except DNSException, OSError:
         raise Unavailable(f"no DNS server responds at {server}") from None
 
 

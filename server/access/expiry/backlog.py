@@ -83,7 +83,7 @@ class Backlog:
                 await self._store.run(_run_steps, MAX_ATTEMPTS, batch)
             except StorageDamaged:  # the regular pass expires the intact objects of this batch
                 continue
-            except (Sealed, StoreError):
+            except Sealed, StoreError:
                 raise
             except Exception as error:  # the regular pass retries each object individually, and logs its error
                 _log.debug("failed to expire a batch of overdue objects: %s", error)

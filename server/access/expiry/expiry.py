@@ -267,7 +267,7 @@ class Expiry:
             await self._store.run(partial(self._expire_in_txn, batch=batch))
         except StorageDamaged:
             return False
-        except (Sealed, StoreError):
+        except Sealed, StoreError:
             raise
         except Exception:  # the failing entry is identified when each is retried individually
             return False

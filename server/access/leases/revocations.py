@@ -163,7 +163,7 @@ class Revocations:
                 lease.is_revoked = entry.is_revoked or lease.is_holder_revoked or not is_expiry
                 async with asyncio.timeout(EXTERNAL_TIMEOUT_SECONDS if is_external else None):
                     await mount.engine.revoke(request, lease)
-            except (Conflict, Sealed, StoreError):
+            except Conflict, Sealed, StoreError:
                 raise
             except Exception as error:
                 if not force:

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from functools import partial
-from typing import Annotated, Any, NamedTuple, TypeAlias
+from typing import Annotated, Any, NamedTuple
 
 from ....common.errors import InvalidRequest, PermissionDenied
 from ....framework import Field, Params, Response, update
@@ -28,7 +28,7 @@ from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry, TokenStore
 from .logins import Logins, build_auth_response, token_type
 from .token_roles import ROLES, Role, TokenRoles, matches
 
-Sudo: TypeAlias = Callable[[], bool]
+type Sudo = Callable[[], bool]
 """Whether the caller has sudo. It is only called for what needs that, because others may have to approve the use."""
 
 

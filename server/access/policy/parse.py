@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Final, TypeAlias
+from typing import Final
 
 from ....common.errors import InvalidRequest
 from ....common.formats import hcl
@@ -34,10 +34,10 @@ _SHORTHAND: Final[dict[str, frozenset[str]]] = {
     "sudo": frozenset({"create", "read", "update", "delete", "list", "sudo"}),
 }
 
-Pattern: TypeAlias = "str | int | float | bool | list[Pattern] | dict[str, Pattern] | None"
+type Pattern = str | int | float | bool | list[Pattern] | dict[str, Pattern] | None
 """A parameter value in a rule."""
 
-Parameters: TypeAlias = Mapping[str, tuple[Pattern, ...]]
+type Parameters = Mapping[str, tuple[Pattern, ...]]
 """The values for each parameter name in lower case. An empty list means any value."""
 
 

@@ -11,15 +11,13 @@ from bisect import bisect_left
 from collections.abc import Iterator, Mapping
 from itertools import islice
 from types import MappingProxyType
-from typing import Generic, TypeVar
 
-T = TypeVar("T")
 _Rank = tuple[int, bool, int, int, bytes]
-_Ranked = tuple[_Rank, T]
+type _Ranked[T] = tuple[_Rank, T]
 _ROOT_NODE = 0
 
 
-class PathRules(Generic[T]):
+class PathRules[T]:
     """Values by rule path. After construction, a lookup takes time proportional to the length of the path."""
 
     def __init__(self, rules: dict[str, T], literal: Mapping[tuple[str, bool], T] = MappingProxyType({})) -> None:

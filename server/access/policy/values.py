@@ -81,7 +81,7 @@ def _equal(value: object, pattern: Pattern) -> bool:
     if isinstance(value, str | bool):
         return type(value) is type(pattern) and value == pattern
     if isinstance(value, list) and isinstance(pattern, list):
-        return len(value) == len(pattern) and all(map(_equal, value, pattern))
+        return len(value) == len(pattern) and all(map(_equal, value, pattern, strict=True))
     if isinstance(value, Mapping) and isinstance(pattern, dict):
         return value.keys() == pattern.keys() and all(_equal(value[name], part) for name, part in pattern.items())
     return False

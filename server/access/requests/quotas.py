@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from itertools import chain
-from typing import Annotated, ClassVar, Final, Generic, TypeVar
+from typing import Annotated, ClassVar, Final
 
 import orjson
 
@@ -120,7 +120,6 @@ class LeaseCount(Quota):
 
 
 KINDS: Final[Mapping[str, type[Quota]]] = {quota_class.kind: quota_class for quota_class in (RateLimit, LeaseCount)}
-Q = TypeVar("Q", bound=Quota)
 
 
 @record_class(frozen=True, slots=True)
@@ -157,7 +156,7 @@ class Exemptions:
         return exempt, limited
 
 
-class QuotaIndex(Generic[Q]):
+class QuotaIndex[Q: Quota]:
     """The quotas of one kind, indexed to find the most specific one for a request."""
 
     def __init__(self) -> None:

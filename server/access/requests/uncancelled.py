@@ -4,23 +4,20 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from ....framework.concurrency import tasks
-
-T = TypeVar("T")
 
 _running_tasks = tasks.Group()
 
 
-def run_to_completion(work: Awaitable[T]) -> asyncio.Future[T]:
+def run_to_completion[T](work: Awaitable[T]) -> asyncio.Future[T]:
     """Start ``work`` in a task that completes even if the caller is cancelled, and return a future for its result."""
     outcome: asyncio.Future[T] = asyncio.get_running_loop().create_future()
     _running_tasks.spawn(_run(work, outcome))
     return outcome
 
 
-async def _run(work: Awaitable[T], outcome: asyncio.Future[T]) -> None:
+async def _run[T](work: Awaitable[T], outcome: asyncio.Future[T]) -> None:
     """Run ``work``, and pass its result or exception to the future ``outcome``.
 
     The task itself never fails, to avoid a reference cycle: after a timeout, the error's traceback leads back to the

@@ -69,7 +69,7 @@ def extract_token_id(text: str) -> str:
             return _Token.decode(_SignedToken.decode(decode_base64url(text[4:])).token).random or text
         if text.startswith("eyJ") and text.count(".") == 2:
             return str(WebToken.parse(text).claims.get("jti") or text)
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         pass
     return text
 
@@ -105,7 +105,7 @@ async def decrypt_batch_token(
         plain = AESGCM(base64.b64decode(key)).decrypt(
             sealed[_HEADER_BYTES : _HEADER_BYTES + _NONCE_BYTES], sealed[_HEADER_BYTES + _NONCE_BYTES :], None
         )
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         return None
     return _to_entry(plain, namespace, hash_)
 

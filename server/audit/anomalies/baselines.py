@@ -2,16 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, Generic, TypeVar
-
-T = TypeVar("T", int, str)
+from typing import Any, Final
 
 MAX_VALUES: Final = 1000  # a client that uses this many distinct values has no stable baseline
 _MAX_NEW_VALUE_RATIO: Final = 0.05
 _WEEK: Final = 7 * 86400
 
 
-class ValueHistory(Generic[T]):
+class ValueHistory[T: (int, str)]:
     """The distinct values, such as paths or networks, that a client has used.
 
     ``time`` is the index of an hour or a day, and a value counts at most once per index. ``known`` maps each value to

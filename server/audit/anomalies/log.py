@@ -63,7 +63,7 @@ class ContainerLog:
             try:
                 record = orjson.loads(raw)
                 stream, text = str(record.get("stream")), str(record["log"]).encode()
-            except (ValueError, KeyError):
+            except ValueError, KeyError:
                 return raw
             is_complete = text.endswith(b"\n")
         elif match := _CRI_PREFIX.match(raw):

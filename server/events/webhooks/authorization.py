@@ -82,7 +82,7 @@ class Owners:
                 # Both sets must allow an event. The current one alone would give a restricted child token the access
                 # of its login, and their intersection would lack a deny rule that the owner has been given since.
                 recipients.append(Recipient(tenant.routing, owner, await tenant.acl(owner._replace(policies=policies))))
-        except (PermissionDenied, NotFound):
+        except PermissionDenied, NotFound:
             raise OwnerUnavailable("its owner is disabled or no longer exists") from None
         return Owner(webhook, recipients)
 

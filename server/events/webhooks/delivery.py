@@ -146,7 +146,7 @@ class Delivery:
             error = await self._send(id_, key) if remaining > 0 else "delivery has been failing for a day"
             if not error:
                 await self._area.change({key: None})
-        except (Sealed, NotActive):  # the event stays stored for the next active server
+        except Sealed, NotActive:  # the event stays stored for the next active server
             return
         except CaveauError as failure:  # a storage error, so the event may be posted twice
             error = str(failure)

@@ -69,7 +69,7 @@ async def _post(
         body = jsontext.loads(raw)
         if status != 200 or body["stat"] != "OK" or not isinstance(body["response"], dict):
             raise ValueError
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         raise MfaFailed(f"Duo returned an error: status {status}") from None
     response: dict[str, Any] = body["response"]
     return response

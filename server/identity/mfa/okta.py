@@ -56,7 +56,7 @@ def _poll_url(transaction: Any, factor_url: str) -> str:
     """
     try:
         url = str(transaction["_links"]["poll"]["href"])
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return factor_url
     if not url.startswith(f"{factor_url}/"):
         raise MfaFailed("invalid response from Okta: the polling link points to a different address")

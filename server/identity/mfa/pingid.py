@@ -29,7 +29,7 @@ def parse_settings(encoded: str) -> dict[str, Any]:
         raise InvalidRequest("settings_file_base64 is empty")
     try:
         text = decode(encoded).decode()
-    except (InvalidRequest, UnicodeDecodeError):
+    except InvalidRequest, UnicodeDecodeError:
         raise InvalidRequest("settings_file_base64 must be base64-encoded text") from None
     values: dict[str, Any] = {}
     for line in filter(None, map(str.strip, text.splitlines())):
@@ -83,7 +83,7 @@ async def confirm(settings: PingIdSettings, user: str, now: float) -> None:
     try:
         body = decode_hs256(raw, key)["responseBody"]
         result = int(body["errorId"])
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         raise MfaFailed(f"PingID returned an error: status {status}") from None
     if result != _SUCCESS_CODE:
         raise MfaFailed("PingID denied access")

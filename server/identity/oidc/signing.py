@@ -50,7 +50,7 @@ def from_jwk(jwk: Mapping[str, str]) -> KeyPair:
 
     try:
         return _build_pair(key_from_jwk(jwk), jwk["alg"], jwk["kid"])
-    except (PyJWTError, ValueError, AttributeError):  # a public key lacks the methods of a private one
+    except PyJWTError, ValueError, AttributeError:  # a public key lacks the methods of a private one
         raise ValueError("not a private JWK") from None
 
 

@@ -10,7 +10,7 @@ import asyncio
 import base64
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
@@ -30,8 +30,6 @@ from .origins import with_public_address
 if TYPE_CHECKING:
     from webauthn.helpers.structs import AuthenticationCredential
 
-
-T = TypeVar("T")
 
 NOT_CONFIGURED: Final = "passkeys are not turned on for this server"
 MAX_PASSKEYS: Final = 20  # for each entity
@@ -278,11 +276,11 @@ def _check_limit(passkeys: tuple[Passkey, ...]) -> None:
         raise InvalidRequest(f"a user can have at most {MAX_PASSKEYS} passkeys; remove one first")
 
 
-async def _run_library(work: Callable[[], T]) -> T:
+async def _run_library[T](work: Callable[[], T]) -> T:
     """Run ``work`` in a thread. Raises PasskeyRejected if it fails."""
     try:
         return await asyncio.to_thread(work)
-    except (PasskeyRejected, ImportError):
+    except PasskeyRejected, ImportError:
         raise
     except Exception as error:  # for malformed input, the library also raises the errors of its CBOR and key parsers
         raise PasskeyRejected(f"the passkey was not accepted: {str(error)[:200]!r}") from None

@@ -16,7 +16,7 @@ def advice(warnings: list[str], subject: str) -> Iterator[None]:
     """
     try:
         yield
-    except (Conflict, Unavailable):  # The request runs again, or this node could not commit it either.
+    except Conflict, Unavailable:  # The request runs again, or this node could not commit it either.
         raise
     except CaveauError:
         warnings.append(f"The server could not determine {subject}. Run: caveau status")

@@ -61,7 +61,7 @@ class TransitKey:
             if isinstance(key_version, int):  # a symmetric key has only a creation time
                 return b""
             public = load_pem_public_key(key_version["public_key"].encode())
-        except (AttributeError, LookupError, TypeError, ValueError):
+        except AttributeError, LookupError, TypeError, ValueError:
             raise StoreError(f"the transit engine has no AES, RSA or EC key with version {self._version}") from None
         return public.public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
 
@@ -98,5 +98,5 @@ class TransitKey:
         response: Any = self._server.request("PUT", f"{self._mount}/{operation}/{self._name}", body)
         try:
             return base64text.decode_strict(response["data"][result].rpartition(":")[2])
-        except (AttributeError, LookupError, TypeError, ValueError):
+        except AttributeError, LookupError, TypeError, ValueError:
             raise StoreError(f"the response from the transit engine is missing {result}") from None

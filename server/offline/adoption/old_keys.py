@@ -127,7 +127,7 @@ def _try_shares(copy: EntryCopy, provided: Sequence[bytes], prefix: str, share_c
     try:
         key = combine_unseal_key(shares)
         barrier = OldBarrier(copy, unwrap_root_key(copy, key, prefix), prefix)
-    except (ValueError, InvalidRequest):  # for example shares of different lengths
+    except ValueError, InvalidRequest:  # for example shares of different lengths
         raise WrongKeys("the unseal keys are not from the same set of key shares") from None
     return DecryptedServer(barrier, ExistingKey(key, share_config))
 

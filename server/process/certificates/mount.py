@@ -75,7 +75,7 @@ async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]
             (await _get_mount(tenant.router, path).call_engine(tenant.store, "read", "ca/pem")).body or b""
         )
         constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
-    except (CaveauError, ValueError, x509.ExtensionNotFound):
+    except CaveauError, ValueError, x509.ExtensionNotFound:
         return names
     return [name for name in names if is_permitted(name, constraints)] or names
 
@@ -124,7 +124,7 @@ def _serial(certificate: x509.Certificate) -> str:
 def _has_issued(issuer: x509.Certificate, certificate: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, ValueError, TypeError):
+    except InvalidSignature, ValueError, TypeError:
         return False
     return True
 

@@ -44,7 +44,7 @@ class CertificatePair:
         try:
             pair = cls(Path(path).read_bytes())
             return pair if pair.certificate else None
-        except (OSError, ValueError, x509.InvalidVersion):
+        except OSError, ValueError, x509.InvalidVersion:
             return None
 
     @classmethod

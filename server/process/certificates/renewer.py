@@ -177,7 +177,7 @@ def _load_account_key(config: ListenerConfig) -> EllipticCurvePrivateKey:
         key = load_pem_private_key(path.read_bytes(), None)
         if isinstance(key, EllipticCurvePrivateKey):
             return key
-    except (FileNotFoundError, ValueError, UnsupportedAlgorithm):
+    except FileNotFoundError, ValueError, UnsupportedAlgorithm:
         pass
     except OSError as error:
         if error.errno not in UNREADABLE_ERRNOS:

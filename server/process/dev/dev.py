@@ -294,7 +294,7 @@ def read_keys(directory: Path) -> DevKeys | None:
         )
     except FileNotFoundError:
         return None
-    except (OSError, orjson.JSONDecodeError, KeyError, TypeError):
+    except OSError, orjson.JSONDecodeError, KeyError, TypeError:
         raise ConfigError(f"{path}: damaged or not readable; use another directory") from None
 
 

@@ -58,7 +58,7 @@ class Fault:
             is_sequence = isinstance(status, list)
             statuses = tuple(map(int, status if is_sequence else [status] if status else []))
             times, drop = int(spec.get("times", len(statuses) if is_sequence else -1)), spec.get("drop", "")
-        except (AttributeError, TypeError, ValueError):
+        except AttributeError, TypeError, ValueError:
             raise InvalidRequest("path must be a string, and status, delay and times must be numbers") from None
         if unknown := spec.keys() - _FIELDS:
             raise InvalidRequest(f"unknown field {min(unknown)}: valid fields are {', '.join(_FIELDS)}")

@@ -173,7 +173,7 @@ class DevIssuer:
         try:
             claims = signing.verify(str((parse_object(body) or {})["spec"]["token"]), [self._key.jwk])
             user = {"username": claims["sub"], "uid": claims["kubernetes.io"]["serviceaccount"]["uid"]}
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             return {"authenticated": False, "error": "this is not a service account token from the built-in issuer"}
         return {"authenticated": True, "user": user}
 

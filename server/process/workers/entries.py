@@ -78,7 +78,7 @@ class RemoteStorage:
                     future.set_exception(StoreError(payload.decode()))
                 else:
                     future.set_result(payload if header[:1] == _FOUND else None)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             return
         except asyncio.CancelledError:  # this worker is exiting, and so are the callers
             self._pending.clear()

@@ -55,7 +55,7 @@ _log = logging.getLogger("caveau.server.workers.worker")
 _REPORTED_COUNTERS = frozenset({RESPONSE_STATUS_METRIC, *FAILURE_METRICS})
 """Counters that are added to those of the server."""
 _DRAIN_SECONDS = 10.0
-_SERVER_ONLY_SETTINGS: Final = {
+_SERVER_ONLY_SETTINGS: Final[dict[str, Any]] = {
     setting.name: False for setting in fields(ListenerConfig) if setting.name.startswith("unauthenticated_")
 }
 """Disables the unauthenticated endpoints that describe the server, because a worker would describe itself instead."""

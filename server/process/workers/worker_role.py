@@ -84,7 +84,7 @@ class WorkerRole(Role):
                 return response
         except CorruptEntry:  # or the entry is encrypted with a new key that this worker has not read yet
             self._following.on_keys_changed((KEYRING,))
-        except (AuditFailed, NeedsLeader, StoreError):  # the server knows whether an audit device still exists
+        except AuditFailed, NeedsLeader, StoreError:  # the server knows whether an audit device still exists
             pass
         return await self._forward(request, logical_request)
 

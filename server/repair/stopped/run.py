@@ -191,7 +191,7 @@ def _recover(
                 "with -snapshot"
             )
         barrier = KeyRecovery(salvage, copy, snapshot, outcome).run(request.credentials)
-    except (InvalidRequest, StorageDamaged):
+    except InvalidRequest, StorageDamaged:
         request.show_report(Outcome(skipped_snapshots=outcome.skipped_snapshots))  # they may be the cause
         raise
     if barrier is not None:

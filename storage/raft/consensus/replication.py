@@ -18,7 +18,6 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from math import inf
-from typing import TypeVar
 
 from ..interface import FollowerTrace, Role
 from ..log.raft_log import RaftLog
@@ -35,7 +34,6 @@ from .timeouts import Timeouts
 
 _log = logging.getLogger(__name__)
 
-_Number = TypeVar("_Number", int, float)
 
 _CLOCK_DRIFT_FACTOR = 0.8
 """The fraction of a lease that the leader relies on, because a follower's clock may run faster than its own."""
@@ -430,7 +428,7 @@ class Replication:
         self._outbox.send_now(leader, response)
 
 
-def _quorum_value(values: Sequence[_Number]) -> _Number:
+def _quorum_value[Number: (int, float)](values: Sequence[Number]) -> Number:
     """Return the highest value that a majority has reached, given one value for each voter."""
     return sorted(values, reverse=True)[len(values) // 2]
 

@@ -107,9 +107,6 @@ def find_record_headers(data: bytes | mmap, number: int, start: int) -> Iterator
     while end - len(_ZEROS) >= start and data[end - len(_ZEROS) : end] == _ZEROS:
         end -= len(_ZEROS)
     end += 3  # a kind is four bytes, and the last three of them are zero
-    # In Python 3.11.2, ``mmap.find`` reads one byte past ``end``, which can crash the process. Leaving out the last
-    # byte loses nothing, because a header has more fields after its kind.
-    end = min(end, len(data) - 1)
     for kind in _KIND_BYTES.values():
         position = data.find(kind, start + _KIND_OFFSET, end)
         while position >= 0:

@@ -17,6 +17,7 @@ from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import clean_environment
+from caveau.tests.support.tools import find
 
 pytestmark = pytest.mark.heavy
 
@@ -34,6 +35,15 @@ LIBRARY_USERS = {
 # The client file rejects the arguments that lead to these functions.
 UNREACHABLE = {("caveau.cli.commands.operator_verify", name) for name in ("_read_entries", "_verify_path")}
 
+# Some modules serve only a full installation. test_the_file_has_all_that_its_commands_import checks what they lack.
+IMPORT_ALL = """
+import contextlib, importlib, sys
+sys.path.insert(0, sys.argv[1])
+for module in sys.argv[2:]:
+    with contextlib.suppress(ModuleNotFoundError):
+        importlib.import_module(module)
+"""
+
 
 @pytest.fixture(scope="module")
 def client_file(tmp_path_factory):
@@ -42,8 +52,8 @@ def client_file(tmp_path_factory):
     return file
 
 
-def run(file, *arguments):
-    command = [sys.executable, "-I", "-S", file, *arguments]
+def run(file, *arguments, python=sys.executable):
+    command = [python, "-I", "-S", file, *arguments]
     return subprocess.run(command, capture_output=True, text=True, env=clean_environment(file.parent))
 
 
@@ -116,6 +126,22 @@ def test_the_file_has_all_that_its_commands_import(client_file):
             elif library not in sys.stdlib_module_names and not is_optional:
                 missing.add(f"{importer} imports {reference[0]}")
     assert not missing, "\n".join(sorted(missing))
+
+
+def test_the_file_works_on_the_oldest_python_that_it_accepts(client_file):
+    program = [find("python3.11"), "-c", "import sys; print(sys.executable)"]  # may be a version manager's wrapper
+    python = subprocess.check_output(program, text=True).strip()
+    with zipfile.ZipFile(client_file) as archive:
+        files = [name for name in archive.namelist() if name.startswith("caveau/") and name.endswith(".py")]
+    modules = [name.removesuffix(".py").removesuffix("/__init__").replace("/", ".") for name in files]
+    result = subprocess.run(
+        [python, "-I", "-S", "-c", IMPORT_ALL, client_file, *modules], capture_output=True, text=True
+    )
+    assert (result.returncode, result.stderr) == (0, "")
+    with serving(StubResponse(200, {"data": {"PW": "value"}})) as server:
+        flags = f"-address={server.address}", "-secret=kv/app"
+        result = run(client_file, "run", *flags, "printenv", "PW", python=python)
+    assert result.stdout == "value\n", result.stderr
 
 
 def test_a_command_that_the_file_lacks_is_not_listed(client_file):

@@ -238,7 +238,7 @@ def test_a_python_in_a_home_directory_is_rejected_before_anything_is_written(mon
     """pyenv and uv install Python there. The service cannot run it, even if Caveau is installed elsewhere."""
     monkeypatch.setattr(sys, "base_prefix", "/root/.pyenv/versions/3.13.1")
     site = Site(tmp_path, tmp_path, system=True, names=(), port=free_port())
-    with pytest.raises(CommandError, match="that uses the system's Python: /usr/bin/python3"):
+    with pytest.raises(CommandError, match="with a Python that is in /usr or /opt"):
         plan.check_preconditions(site)
 
 

@@ -124,7 +124,7 @@ def test_a_rotation_keeps_an_acl_and_adds_none(host):
     acl = struct.pack("<I" + "HHi" * 5, 2, 1, 6, -1, 2, 4, os.getuid(), 4, 0, -1, 16, 4, -1, 32, 0, -1)
     try:
         os.setxattr(".env", "system.posix_acl_access", acl)
-    except (AttributeError, OSError):
+    except AttributeError, OSError:
         pytest.skip("this file system has no POSIX ACLs")
     os.setxattr("keys", "system.posix_acl_default", acl)
     host.rotate("hunter2")

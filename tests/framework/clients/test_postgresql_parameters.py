@@ -119,7 +119,7 @@ def psql_session(text):
 async def caveau_session(url):
     try:
         connection = await (Url(url) if isinstance(url, str) else url).connect()
-    except (InvalidRequest, OSError, asyncpg.PostgresError):
+    except InvalidRequest, OSError, asyncpg.PostgresError:
         return None
     try:
         return await connection.fetchval(SESSION)

@@ -185,5 +185,5 @@ def test_no_step_takes_long(kind, monkeypatch):
     timings = durations()
     for _ in range(3):
         if max(timings) >= 0.025:
-            timings = list(map(min, timings, durations()))
+            timings = list(map(min, timings, durations(), strict=True))
     assert max(timings) < 0.025

@@ -320,7 +320,7 @@ class Rounds:
             if kind is not Kind.DELETE:
                 return None
             return Operation(kind, began)  # aiohttp retries DELETE, so a first attempt may have arrived.
-        except (OSError, aiohttp.ClientError, TimeoutError):
+        except OSError, aiohttp.ClientError, TimeoutError:
             return None if kind is Kind.READ else Operation(kind, began, value=value, expected=expected)
         ended = time.monotonic()
         if kind is Kind.READ and status in (200, 404):

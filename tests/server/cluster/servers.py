@@ -134,7 +134,7 @@ class ServerCluster:
     async def is_leader(self, n: int) -> bool:
         try:
             return bool((await self.request(n, "GET", "sys/leader"))[1].get("is_self"))
-        except (OSError, aiohttp.ClientError, TimeoutError):
+        except OSError, aiohttp.ClientError, TimeoutError:
             return False
 
 

@@ -172,7 +172,7 @@ async def _attempt(cluster, node, method, path, token="", body=None, request_tim
     """Send one request. A server that does not respond counts as unavailable."""
     try:
         return await cluster.request(node, method, path, body, request_timeout, token)
-    except (OSError, aiohttp.ClientError, TimeoutError):
+    except OSError, aiohttp.ClientError, TimeoutError:
         return 503, None
 
 

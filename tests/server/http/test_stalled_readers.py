@@ -15,7 +15,7 @@ pytestmark = pytest.mark.long
 def is_complete(response):
     try:
         return len(response.read()) > 10_000_000
-    except (http.client.IncompleteRead, ConnectionError):
+    except http.client.IncompleteRead, ConnectionError:
         return False
 
 

@@ -289,7 +289,7 @@ async def test_only_essential_entries_prevent_unsealing(server):
         copy.keys, copy.root = server.keys, server.root
         try:
             await copy.unseal()
-        except (CaveauError, ValueError):
+        except CaveauError, ValueError:
             fatal.add(key)
             continue
         if root_token not in key:

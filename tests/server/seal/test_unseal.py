@@ -340,7 +340,7 @@ async def test_a_server_whose_root_key_is_outdated_waits_for_shares(node: Node) 
 
 async def test_a_share_returns_503_until_a_joining_node_has_its_keyring(monkeypatch):
     async def time_out(seconds, event):
-        """A real timeout cancels the task, after which Python 3.11 does not trace the caller's next lines."""
+        """Return at once, as after the timeout."""
 
     node, key = await start_with_seal(ShamirSeal())
     await node.core.seal()

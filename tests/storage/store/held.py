@@ -5,14 +5,11 @@ from __future__ import annotations
 import asyncio
 from collections import deque
 from collections.abc import Awaitable
-from typing import TypeVar
 
 from caveau.common.errors import StoreError
 from caveau.framework.storage import Batch
 from caveau.storage.inmem import InmemStore
 from caveau.storage.store import Store
-
-T = TypeVar("T")
 
 
 class ReversingCipher:
@@ -125,7 +122,7 @@ async def write(store: Store, *, blindly: bool = False, **values: bytes | None) 
     await store.commit(txn)
 
 
-async def start_task(awaitable: Awaitable[T]) -> asyncio.Future[T]:
+async def start_task[T](awaitable: Awaitable[T]) -> asyncio.Future[T]:
     """Start ``awaitable`` as a task, and let it run until it waits for a commit."""
     task = asyncio.ensure_future(awaitable)
     await settle()

@@ -213,7 +213,7 @@ async def test_repeated_writes_are_all_stored(server):
 
         assert [await write(http, value) for value in range(6)] == [(value + 2, value) for value in range(6)]
         others = [Client(http.server, http.listener) for _ in range(9)]
-        written = await asyncio.gather(*map(write, others, range(9)))
+        written = await asyncio.gather(*map(write, others, range(9), strict=True))
         assert sorted(version for version, _ in written) == [*range(8, 17)]
         for version, value in written:
             assert (await http.request("GET", f"/v1/kv-v2/data/a?version={version}")).json["data"]["data"] == {

@@ -44,7 +44,7 @@ def run_client(port: int, history: dict[str, list[Operation]], seed: int) -> Non
             data = json.loads(response.read())["data"]
             assert response.status == 200
             finished = time.monotonic()
-        except (OSError, http.client.HTTPException):  # The client's worker was killed.
+        except OSError, http.client.HTTPException:  # The client's worker was killed.
             if kind is Kind.WRITE:
                 history[key].append(Operation(kind, began, value=value))
         else:

@@ -107,7 +107,7 @@ def start(tmp_path):
 def has_exited(pid: int) -> bool:
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except (FileNotFoundError, ProcessLookupError):  # it can exit between open and read
+    except FileNotFoundError, ProcessLookupError:  # it can exit between open and read
         return True
 
 

@@ -258,7 +258,7 @@ def test_power_cuts_lose_nothing_that_was_flushed(seed: int) -> None:
                     flushed, vote = list(appended), pending
                 if rng.random() < 0.1 and flushed:
                     wal.compact(flushed[len(flushed) // 2].index)
-        except (StoreError, OSError):
+        except StoreError, OSError:
             pass
         disk.cut_power(rng)
 
