@@ -424,6 +424,33 @@ def test_oidc_login_with_mfa(chromium, server, client, node):
         assert chromium.run("return document.activeElement.textContent") == "your identity provider"
 
 
+def test_a_device_login_that_is_cancelled_during_a_poll_polls_no_more(chromium, server, client, node):
+    with openid_provider(node, f"{server.address}/ui/vault/auth/oidc/oidc/callback") as issuer:
+        client.sys.enable_auth_method("oidc", description="House account", config={"listing_visibility": "unauth"})
+        secret = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
+        client.write("auth/oidc/config", oidc_discovery_url=issuer, default_role="tv", **secret)
+        client.write("auth/oidc/role/tv", user_claim="sub", callback_mode="device", poll_interval=1)
+        log_out(chromium, server)
+        chromium.run("""const send = fetch;
+            window.polls = [];
+            window.fetch = (url, init) => url.endsWith("/poll")
+                ? new Promise((resolve) => send(url, init).then((response) => polls.push(() => resolve(response))))
+                : send(url, init)""")
+        chromium.click("Log in with House account")
+        until(lambda: chromium.run("return polls.length"))
+        chromium.run("polls.pop()()")
+        until(lambda: chromium.run("return polls.length"))  # A pending login is polled again.
+        chromium.click("Cancel")
+        chromium.wait_for_text("Log in with House account")
+        # The page schedules its next poll when it has read the response, which is long before the last timer here.
+        assert not chromium.run("""const schedule = setTimeout, delays = [];
+            window.setTimeout = (task, delay) => (delays.push(delay), schedule(task, delay));
+            return new Promise((done) => requestAnimationFrame(() => schedule(() => {
+                polls.pop()();
+                schedule(() => done(delays.some((delay) => [1000, 6000].includes(delay))), 300);
+            }, 100)))""")
+
+
 def test_session_is_shared_by_all_tabs_and_oidc_clients(chromium, accessible, server, client):
     client.sys.enable_auth_method("userpass", path="apps")
     client.auth.userpass.create_or_update_user("ada", "pass word", mount_point="apps")

@@ -16,11 +16,13 @@ export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Ele
   useEffect(() => {
     if (!login.state) return;
     let timer = 0;
+    let isCancelled = false;
     let intervalSeconds = login.pollIntervalSeconds;
     const pollOnce = async (): Promise<void> => {
       try {
         onDone(await pollOidcLogin(login));
       } catch (failure) {
+        if (isCancelled) return;
         const { message } = failure as Error;
         if (message.includes("slow_down")) intervalSeconds += 5;
         else if (!message.includes("authorization_pending")) return setError(failure as Error);
@@ -28,7 +30,10 @@ export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Ele
       }
     };
     timer = window.setTimeout(() => void pollOnce(), intervalSeconds * 1000);
-    return () => clearTimeout(timer);
+    return () => {
+      isCancelled = true;
+      clearTimeout(timer);
+    };
     // eslint-disable-next-line react-hooks/exhaustive-deps -- Only a new login may restart the polling, which consumes its result.
   }, [login]);
   return (
