@@ -11,6 +11,7 @@ import ssl
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 
 from ...common.text import decode_file_text
 from .failure import capture_failure
@@ -43,6 +44,21 @@ def _send(url: str, message: Mapping[str, str]) -> list[str]:
     return results
 
 
+def _accept_cas_without_key_usage() -> None:
+    """Turn off strict X.509 checks in this process, as in the server's own clients, because Apprise has no setting.
+
+    They reject a CA that ``openssl req -x509`` has created. urllib3 reads the constant, and Apprise calls the function.
+    """
+    create_strict_context, strict = ssl.create_default_context, ssl.VERIFY_X509_STRICT
+
+    def create_context(*arguments: Any, **options: Any) -> ssl.SSLContext:
+        context = create_strict_context(*arguments, **options)
+        context.verify_flags &= ~strict
+        return context
+
+    vars(ssl).update(create_default_context=create_context, VERIFY_X509_STRICT=ssl.VERIFY_DEFAULT)
+
+
 def main() -> None:
     message = json.load(sys.stdin.buffer)
     # Like the server, trust the system's CAs and reach this machine without a proxy. Requests does neither by default.
@@ -69,4 +85,5 @@ def main() -> None:
 
 
 if __name__ == "__main__":
+    _accept_cas_without_key_usage()
     main()
