@@ -240,8 +240,7 @@ class PeerConnection(asyncio.Protocol):
     def close(self) -> None:
         """Abort the connection, and discard buffered data."""
         self._buffer.clear()
-        # In Python 3.11, aborting a transport that is already closed can raise. That error would replace the
-        # cancellation of ``_dial``, which would then never end.
+        # Abort only once. An error of a second attempt would replace the cancellation of ``_dial``.
         transport, self._transport = self._transport, None
         if transport is not None:
             transport.abort()
