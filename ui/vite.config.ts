@@ -40,6 +40,12 @@ const licencesPlugin = (): Plugin => ({
 export default defineConfig(({ command }) => ({
   base: command === "build" ? "./" : "/ui/", // relative URLs also work under a reverse proxy's sub-path
   plugins: [preact(), sourceDigestPlugin(), licencesPlugin()],
-  build: { outDir: "../server/http/ui/static", emptyOutDir: true, assetsDir: "", modulePreload: false },
+  build: {
+    outDir: "../server/http/ui/static",
+    emptyOutDir: true,
+    assetsDir: "",
+    assetsInlineLimit: 0, // the Content Security Policy blocks data: URLs
+    modulePreload: false,
+  },
   server: { proxy: { "/v1": process.env.VAULT_ADDR ?? "http://127.0.0.1:8200" } },
 }));
