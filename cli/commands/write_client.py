@@ -34,7 +34,13 @@ if sys.version_info < (3, 11):
 
 # Python opens the archive again for each import, so use a copy that an upgrade cannot replace or overwrite.
 try:
-    copy = f"/proc/self/fd/{{os.memfd_create('caveau')}}"
+    if hasattr(os, "memfd_create") or sys.platform != "linux":
+        descriptor = os.memfd_create("caveau")
+    else:  # conda-forge's Python
+        import ctypes
+
+        descriptor = ctypes.CDLL(None).memfd_create(b"caveau", 1)  # MFD_CLOEXEC
+    copy = f"/proc/self/fd/{{descriptor}}"
     with open(sys.path[0], "rb") as source, open(copy, "wb") as target:
         target.write(source.read())
     sys.path[0] = copy
