@@ -352,8 +352,9 @@ class _ExperimentRunner:
             # A real cluster may only be on a busy machine. A simulated one, which has its own clocks, has failed.
             if not (self._experiment.alters_cluster or self._simulator):
                 raise
-            values = None
+            values, read_at = None, self._time()
         else:
+            read_at = self._time()
             values = await system.read_values(list(range(self._writers)))
-        collect(run, [*self._earlier_rows, *system.drain_rows()], self._began, values)
+        collect(run, [*self._earlier_rows, *system.drain_rows()], self._began, values, read_at)
         return run

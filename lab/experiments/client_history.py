@@ -22,12 +22,17 @@ def has_harmed_clients(run: Run) -> bool:
     return any(violation.description in (LOST_WRITE, STALE_READ) for violation in run.violations)
 
 
-def check_writes(run: Run, states: Sequence[NodeState], values: Sequence[float] | None) -> list[Violation]:
-    """Return a violation if an acknowledged write is missing from a later leader's log or from the final ``values``."""
+def check_writes(
+    run: Run, states: Sequence[NodeState], values: Sequence[float] | None, read_at: float
+) -> list[Violation]:
+    """Return a violation if an acknowledged write is missing from a later leader's log or from the final ``values``.
+
+    Those need not have a write that was still in progress when their read began, at ``read_at``.
+    """
     writes = [write for write in run.writes if write.entry]
     lost = dict(_overwritten(writes, states))
     for write in writes:
-        if values is not None and values[write.client] < write.began - _ROUNDING_SECONDS:
+        if values is not None and write.ended <= read_at and values[write.client] < write.began - _ROUNDING_SECONDS:
             lost.setdefault(write, "")
     if not lost:
         return []

@@ -25,6 +25,7 @@ from bisect import bisect_right
 from collections import defaultdict, deque
 from collections.abc import Iterable, Sequence
 from itertools import takewhile
+from math import inf
 from operator import attrgetter
 from typing import Any
 
@@ -38,11 +39,13 @@ CONTEXT_ROWS = ("state", "view", "synced", "opened", "sent", "received")
 _REQUEST_TYPES = {"ask": "PreVote", "request": "RequestVote", "append": "AppendEntries", "take over": "TimeoutNow"}
 
 
-def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float] | None) -> None:
+def collect(
+    run: Run, rows: Iterable[Sequence[Any]], began: float, values: Sequence[float] | None, read_at: float = inf
+) -> None:
     """Add the trace rows to ``run``, which started at ``began``, and check for lost writes and stale reads.
 
-    ``values`` holds the start time of each writer's last write, as read after the experiment. It is None if the
-    cluster has not recovered.
+    ``values`` holds the start time of each writer's last write, from a read that began at ``read_at``, after the
+    experiment. It is None if the cluster has not recovered.
     """
     end = run.experiment.end
     sent: defaultdict[tuple[str, str, bool], deque[Message]] = defaultdict(deque)
@@ -111,7 +114,8 @@ def collect(run: Run, rows: Iterable[Sequence[Any]], began: float, values: Seque
     run.violations[:0] = check_leader_completeness(states)  # first, because it is the cause if a node has halted
     if values is None:
         run.violations.append(Violation("the cluster did not recover", 1, "even after all faults had ended"))
-    run.violations += check_writes(run, states, None if values is None else [value - began for value in values])
+    final = None if values is None else [value - began for value in values]
+    run.violations += check_writes(run, states, final, read_at - began)
     run.violations += check_reads(run)
     # Requests that finished after the end did so without faults, so they are dropped.
     run.writes = [write for write in run.writes if write.ended < end]

@@ -93,6 +93,13 @@ def test_a_lost_write():
     assert str(violation) == "an acknowledged write was lost: at 2.500 s"
 
 
+@pytest.mark.parametrize(("acknowledged_at", "is_lost"), [(9.1, True), (9.3, False)])
+def test_the_final_read_need_not_have_a_write_that_was_in_progress(acknowledged_at, is_lost):
+    result = Run(parse_experiment("at 9s: end"))
+    collect(result, [write_row(1.0, 2.0), write_row(8.9, acknowledged_at)], START, [START + 1.0], START + 9.2)
+    assert bool(result.violations) == is_lost
+
+
 def test_messages_and_when_they_arrived():
     def message(sent: float, received: float, last: int) -> tuple:
         return ("append", "n1", "n2", sent and START + sent, received and START + received, 1, last, last, 0, True, 0.0)
