@@ -9,6 +9,8 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from ..framework.concurrency.tasks import shield
+
 _MAX_LINE_BYTES = 64 << 20
 _COMMAND_TIMEOUT_SECONDS = 120.0
 
@@ -88,7 +90,7 @@ class CommandProcess(ChildProcess):
         exchange = asyncio.ensure_future(self._exchange({"do": method} | arguments))
         # retrieve the error even if nobody waits
         exchange.add_done_callback(lambda done: done.cancelled() or done.exception())
-        return await asyncio.shield(exchange)
+        return await shield(exchange)
 
     async def _exchange(self, command: dict[str, Any]) -> Any:
         """Send one command to the process as a JSON line, and return its result. Raises RuntimeError if the process

@@ -8,7 +8,7 @@ from contextlib import suppress
 from uuid import uuid4
 
 from ..common.errors import CaveauError, Unavailable
-from ..framework.concurrency.tasks import Group, cancel_and_wait
+from ..framework.concurrency.tasks import Group, cancel_and_wait, shield
 from ..framework.formats.protobuf import Empty, Message
 from . import rpc
 from .errors import MethodNotImplemented, PluginFailed
@@ -56,7 +56,7 @@ class PluginInstance:
                 raise self._stopped_error()
             if self._starting is None:
                 self._starting = self._tasks.spawn(self._start(), f"start the plugin {self.spec.name}")
-            await asyncio.shield(self._starting)
+            await shield(self._starting)
 
     async def call[RequestT: Message, ResponseT: Message](
         self, method: Method[RequestT, ResponseT], request: RequestT, *, call_id: str = ""

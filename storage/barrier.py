@@ -37,6 +37,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 
 from ..common.errors import CaveauError, Sealed, StoreError
 from ..common.errors import CorruptEntry as CorruptEntry
+from ..framework.concurrency.tasks import shield
 from ..framework.storage import Batch, Physical, SharedDatabase
 from . import handover
 from .health import health_of
@@ -349,7 +350,7 @@ class Barrier:
                 await self._store_keyring(keyring, raw, entries)
                 return keyring
 
-        return await asyncio.shield(run())
+        return await shield(run())
 
     async def _store_keyring(self, keyring: Keyring, raw: Batch, entries: Mapping[str, bytes]) -> None:
         """Store ``keyring`` before using it, so that nothing is encrypted under a term that could be lost."""

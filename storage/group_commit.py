@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Awaitable, Callable
 
 from ..common.errors import StoreError
-from ..framework.concurrency.tasks import SharedFuture
+from ..framework.concurrency.tasks import SharedFuture, shield
 from ..framework.storage import Batch
 
 MAX_GROUP_BYTES = 64 << 20
@@ -60,7 +60,7 @@ class GroupCommitter:
         """Run ``work`` while nothing else is written. Commits that arrive in the meantime wait."""
         await self.drain()
         self._writing = asyncio.create_task(self._run_then_resume(work))
-        await asyncio.shield(self._writing)
+        await shield(self._writing)
 
     async def _run_then_resume(self, work: Callable[[], Awaitable[None]]) -> None:
         """Run ``work`` in place of the writer task, and then resume writing the queued groups, even if it failed."""

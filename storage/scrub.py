@@ -10,6 +10,7 @@ from typing import TypeVar
 
 from ..common.errors import DamagedFile
 from ..framework.concurrency.cooperative_yield import CooperativeYield
+from ..framework.concurrency.tasks import shield
 from ..framework.toolkit.intact_reads import decrypt_intact
 from .barrier import Barrier
 from .data_file import HasDataFile, HasLog, evict_from_page_cache
@@ -90,7 +91,7 @@ class Scrub:
         """Run a blocking ``check`` with the function that throttles it. A cancellation waits until it has stopped."""
         checking = asyncio.ensure_future(asyncio.to_thread(check, self._pause_in_thread))
         try:
-            return await asyncio.shield(checking)
+            return await shield(checking)
         except asyncio.CancelledError:
             self._cancelled = True
             await asyncio.gather(checking, return_exceptions=True)  # the store may be closed next

@@ -84,6 +84,11 @@ def test_no_format_that_runs_code_is_read_or_written(nodes):
     assert [location for location, call in calls(nodes) if attribute(call) in UNSAFE] == []
 
 
+def test_the_shield_of_asyncio_is_not_used(nodes):
+    """It logs errors that are handled. See ``shield`` in ``framework/concurrency/tasks.py``."""
+    assert [location for location, call in calls(nodes) if attribute(call) == ("asyncio", "shield")] == []
+
+
 def test_nothing_is_evaluated(nodes):
     assert [location for location, call in calls(nodes)
             if isinstance(call.func, ast.Name) and call.func.id in EVALUATORS] == []  # fmt: skip

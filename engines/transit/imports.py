@@ -14,6 +14,7 @@ from cryptography.hazmat.primitives.serialization import load_der_private_key
 
 from ...common.errors import InvalidRequest, NotFound
 from ...framework.concurrency.offload import run_in_thread, run_keygen
+from ...framework.concurrency.tasks import shield
 from ...framework.engine import Context
 from ...framework.formats.base64text import decode
 from ...framework.memo import Memo
@@ -179,6 +180,6 @@ class ImportRoutes(KeyStore):
                 self._wrapping_key_task = asyncio.create_task(
                     run_keygen(KEY_TYPES["rsa-4096"].generate, 0), name="create wrapping key"
                 )
-            raw = await asyncio.shield(self._wrapping_key_task)
+            raw = await shield(self._wrapping_key_task)
             storage.put(WRAPPING_KEY, raw)
         return self._wrapping_key("", raw)

@@ -55,10 +55,20 @@ async def cancel_and_wait(*tasks: asyncio.Future[Any] | None) -> None:
     await asyncio.gather(*started, return_exceptions=True)
 
 
-async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
-    """Wait for an event for at most ``seconds``. This avoids ``wait_for``, which can swallow a cancellation
-    (gh-86296).
+async def shield(work: Awaitable[T]) -> T:
+    """Return the result of ``work``, which continues if the caller is cancelled.
+
+    After a cancellation, ``asyncio.shield`` logs any error of the work, even one that is expected and that another
+    waiter handles. Here, asyncio logs an error only if nobody retrieves it.
     """
+    future = asyncio.ensure_future(work)
+    if not future.done():
+        await asyncio.wait([future])
+    return future.result()
+
+
+async def wait_at_most(seconds: float | None, event: asyncio.Event) -> None:
+    """Wait for an event for at most ``seconds``."""
     with suppress(TimeoutError):
         async with asyncio.timeout(seconds):
             await event.wait()
@@ -86,7 +96,7 @@ async def retry_until_success(
 
 
 class SharedFuture(asyncio.Future[T]):
-    """A future that cancelling one waiter does not cancel. Unlike ``asyncio.shield``, it needs no future per waiter."""
+    """A future that cancelling one waiter does not cancel. Unlike ``shield``, it needs no future per waiter."""
 
     def cancel(self, msg: object = None) -> bool:
         return False

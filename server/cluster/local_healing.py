@@ -74,10 +74,10 @@ class LocalHealer:
 
         Only a scrub shows that the state is intact, so only then may a damaged log be discarded.
         """
-        is_healed = self.attempt is not None and await asyncio.shield(self.attempt)
+        is_healed = self.attempt is not None and await tasks.shield(self.attempt)
         if after_scrub and self._engine.is_sole_voter:
             if self._health.damaged:
-                is_healed |= await asyncio.shield(self._start(may_discard_log=not is_healed))
+                is_healed |= await tasks.shield(self._start(may_discard_log=not is_healed))
             await self._verify_copy()
         return is_healed
 

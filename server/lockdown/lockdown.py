@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
+from ...framework.concurrency.tasks import shield
 from ...framework.storage import View
 from ...framework.toolkit.intact_reads import get_intact
 from ..seal.rekey import Rekey
@@ -61,7 +62,7 @@ class Lockdown:
     async def _activate(self, config: ShareConfig, root_token_hash: str, secret: bytes) -> list[str]:
         switch = asyncio.ensure_future(self._switch(config, root_token_hash, secret))
         try:
-            return await asyncio.shield(switch)
+            return await shield(switch)
         finally:
             await asyncio.wait([switch])  # a cancelled request must not leave the server suspended, or release the lock
 

@@ -240,7 +240,7 @@ class Namespaces(SharedServices):
         if task is None:
             task = self._opening[namespace.id] = asyncio.create_task(self._build(namespace), name="open namespace")
             task.add_done_callback(lambda _: self._opening.pop(namespace.id, None))
-        return await asyncio.shield(task)
+        return await tasks.shield(task)
 
     def tenants(self) -> list[Tenant]:
         """Return the tenants of the root namespace and of all namespaces used since the unseal."""

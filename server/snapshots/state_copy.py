@@ -9,6 +9,7 @@ from collections.abc import AsyncGenerator, Callable
 from pathlib import Path
 from typing import Any
 
+from ...framework.concurrency.tasks import shield
 from ...storage.data_file import StoredRows
 from ...storage.large_files import truncate_and_close
 from ...storage.snapshots import archive_chunks
@@ -20,7 +21,7 @@ async def run_to_end[T](work: Callable[[], T]) -> T:
     """Run ``work`` in a thread. If this is cancelled, wait for the thread, so that its files can then be closed."""
     running = asyncio.ensure_future(asyncio.to_thread(work))
     try:
-        return await asyncio.shield(running)
+        return await shield(running)
     finally:
         await asyncio.gather(running, return_exceptions=True)
 

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import field, replace
 from typing import Annotated, Any
 
 from ...common.errors import InvalidRequest, MultipleErrors, UnsupportedOperation
 from ...framework import Field, NoParams, Params, Response, delete, read, update
+from ...framework.concurrency.tasks import shield
 from ...framework.leniency import vault_would_reject
 from ...framework.misspellings import reject_misspelled_restrictions
 from ...framework.params import specs_of
@@ -204,7 +204,7 @@ class MountRoutes(RouteGroup):
 
         async def finish() -> None:
             # A plugin that hangs can outlast this request, whose timeout must not leave the mount's tokens valid.
-            if not await asyncio.shield(purge()) and not self.config().retention_seconds:
+            if not await shield(purge()) and not self.config().retention_seconds:
                 response.warnings = [
                     f"{point} is disabled, and its path can be used again. The server deletes its data and tokens in "
                     "the background; sys/deletions lists the data that is left."

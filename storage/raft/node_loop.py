@@ -13,6 +13,7 @@ from functools import partial
 from math import inf
 
 from ...common.errors import StoreError
+from ...framework.concurrency.tasks import shield
 from .consensus.raft import SAFE_DURING_CYCLE, AppendEntriesDelayed, Raft
 from .consensus.reasons import Reason
 from .consensus.timeouts import Timeouts
@@ -144,7 +145,7 @@ class NodeLoop:
         started: asyncio.Future[asyncio.Future[object]] = asyncio.get_running_loop().create_future()
         self._pauses.append((task, started))
         self._call_next_cycle(lambda: None)
-        return await asyncio.shield(await asyncio.shield(started))
+        return await shield(await shield(started))
 
     def _is_drained(self) -> bool:
         """Return whether no work is left that this node can finish without waiting for other voters."""

@@ -12,6 +12,7 @@ from time import perf_counter
 
 from ...common.errors import StoreError
 from ...framework.batches import in_batches, row_size
+from ...framework.concurrency.tasks import shield
 from ..table import connect, sqlite_store_error
 from .log import commands
 from .log.commands import EntryKind
@@ -67,7 +68,7 @@ async def _replicate_chunks(path: Path, commit: Commit, term: int) -> None:
     try:
         while True:
             reading = asyncio.ensure_future(asyncio.to_thread(next, chunks, None))
-            if (chunk := await asyncio.shield(reading)) is None:
+            if (chunk := await shield(reading)) is None:
                 return
             started_at = perf_counter()
             await commit(chunk, term)
@@ -82,4 +83,4 @@ async def _replicate_chunks(path: Path, commit: Commit, term: int) -> None:
 async def _drop_staged(commit: Commit, term: int) -> None:
     """Commit a DROP command, even if the caller is cancelled. Errors are ignored."""
     with suppress(StoreError):  # a new leader drops it itself
-        await asyncio.shield(asyncio.ensure_future(commit(commands.DROP, term)))
+        await shield(commit(commands.DROP, term))

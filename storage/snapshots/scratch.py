@@ -15,6 +15,7 @@ from threading import Lock
 
 from ...common.errors import RequestTooLarge, StoreError
 from ...common.host.paths import list_directory
+from ...framework.concurrency.tasks import shield
 from ..large_files import check_free_space, remove_gradually
 from ..raft.log.disk import is_disk_full
 
@@ -41,7 +42,7 @@ class Scratch:
         directory = self._root / token_hex(_NAME_BYTES)
         creating = asyncio.ensure_future(asyncio.to_thread(self._create_directory, directory))
         try:
-            await asyncio.shield(creating)
+            await shield(creating)
             yield directory
         except OSError as error:
             raise StoreError(f"{self._root}: {error.strerror}") from error

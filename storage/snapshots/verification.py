@@ -25,6 +25,7 @@ import orjson
 
 from ...common.errors import CaveauError, InvalidRequest, RequestTooLarge, StoreError
 from ...common.host.swap import is_memory_locked, lock_memory
+from ...framework.concurrency.tasks import shield
 from ..barrier import Barrier
 from ..schema import convert
 from ..table import sqlite_store_error
@@ -59,9 +60,9 @@ async def verify_snapshot(
     starting = asyncio.ensure_future(asyncio.to_thread(_start_subprocess))
     driving: asyncio.Future[Archive] | None = None
     try:
-        process = await asyncio.shield(starting)
+        process = await shield(starting)
         driving = asyncio.ensure_future(asyncio.to_thread(_drive_subprocess, process, task, precheck))
-        return await asyncio.shield(driving)
+        return await shield(driving)
     finally:  # also if this is cancelled
         await asyncio.wait([starting])
         if not starting.exception():

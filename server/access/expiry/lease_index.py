@@ -16,6 +16,7 @@ from dataclasses import field
 from ....common.errors import StoreError
 from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.concurrency.tasks import shield
 from ....framework.storage import View
 from ....storage.store import Store
 from ....storage.transaction import on_commit
@@ -211,7 +212,7 @@ class LeaseIndex:
             watch.counted = asyncio.ensure_future(watch.tally.count(self._covered_ids(watch)))
         assert watch.counted is not None
         try:
-            await asyncio.shield(watch.counted)
+            await shield(watch.counted)
         except StoreError:
             self.watches.pop(quota, None)  # so that they are counted again
             raise
