@@ -6,7 +6,6 @@ issuer of each is derived from the certificate itself.
 
 from __future__ import annotations
 
-import base64
 from collections.abc import Mapping
 from dataclasses import replace
 from ipaddress import ip_network
@@ -33,7 +32,7 @@ from .imports import merge_bundle
 from .issuers import URL_FIELDS
 from .lenient_der import load_certificate
 from .revocation_records import COPY, Revocation
-from .revocation_store import index_folders
+from .revocation_store import certificate_for_record, index_folders
 from .role_fields import FIELDS, RoleFields, validate_and_fill_defaults
 from .store import CERTIFICATES, CLUSTER, CRLS, REVOKED, ROLES, URLS, storage_name
 from .tidy import AutoTidyFields
@@ -229,10 +228,11 @@ async def _adopt_revocations(authorities: Authorities, old: OldMount, new: NewMo
         with skip_on_error(new, f"cert/{name}"):
             stored = old.json(storage_key)
             der = decode(stored["certificate_bytes"])
-            folders = index_folders(authorities, load_certificate(der))
+            certificate = load_certificate(der)
+            folders = index_folders(authorities, certificate)
             if (stored_der := old.get(storage_key.replace("revoked/", "certs/", 1))) is None:
                 await new.put(CERTIFICATES + name, der)
-            own_certificate = "" if stored_der in (None, der) else base64.b64encode(der).decode()
+            own_certificate = certificate_for_record(certificate, folders[0], is_stored=stored_der in (None, der))
             revocation = Revocation(_revocation_time(stored), folders[0], 0, own_certificate)
             await new.put(REVOKED + name, Revocation.encode_record([revocation]))
             for folder in folders:

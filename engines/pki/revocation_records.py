@@ -24,9 +24,9 @@ reader without support for it reject the record, instead of applying it to the w
 class Revocation:
     """The revocation of one certificate. ``time`` is in seconds since the epoch, and ``reason`` is a reason code.
 
-    ``authority`` is the folder of its index entry. ``certificate`` is the revoked certificate as DER in base64 if
-    another one is stored under its serial number, and empty otherwise. ``is_expiry`` means that nobody has asked for
-    the revocation: the certificate had a lease, whose token expired.
+    ``authority`` is the folder of its index entry. ``certificate`` is the revoked certificate as DER in base64, or
+    empty if the stored certificate is sufficient (see ``certificate_for_record``). ``is_expiry`` means that nobody has
+    asked for the revocation: the certificate had a lease, whose token expired.
     """
 
     time: float

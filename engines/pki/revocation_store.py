@@ -176,7 +176,7 @@ class RevocationStore(Store):
             if previous := await self.revocation_of(storage, certificate):
                 time, reason = previous.time, previous.reason
             # An existing revocation without a certificate of its own may not be for the stored certificate.
-            own_certificate = "" if is_stored and not revocations else base64.b64encode(der).decode()
+            own_certificate = certificate_for_record(certificate, folders[0], is_stored=is_stored and not revocations)
             revocation = Revocation(time, folders[0], reason, own_certificate, is_expiry)
             revocations.append(revocation)
             storage.put(REVOKED + serial, Revocation.encode_record(revocations))
@@ -237,6 +237,18 @@ def index_folders(authorities: Authorities, certificate: x509.Certificate) -> li
     # A leaf is known only because an issuer has signed it, but an imported CA certificate can claim any issuer. It goes
     # to the folder without a key identifier, from which ``complete_index`` copies it only for the CA that signed it.
     return [authority_id(certificate.issuer, b"") if is_authority(certificate) else claimed]
+
+
+def certificate_for_record(certificate: x509.Certificate, folder: str, *, is_stored: bool) -> str:
+    """Return ``Revocation.certificate`` for a new revocation in ``folder``.
+
+    ``is_stored`` means that ``certificate`` is the one that is stored under its serial number.
+    """
+    # If the stored certificate does not name the folder, ``_revoked_certificate`` relies on the folder's issuers to
+    # recognize it. They can be replaced by those of another CA, so the record needs its own copy.
+    if is_stored and claimed_authority(certificate) == folder:
+        return ""
+    return base64.b64encode(certificate.public_bytes(Encoding.DER)).decode()
 
 
 def mark_changed(storage: View, authority: str, cause: str) -> None:

@@ -81,6 +81,16 @@ async def test_a_revoked_issuer_is_in_the_crl_of_a_parent_that_is_imported_later
     ]
 
 
+async def test_a_revocation_stays_with_its_ca_when_another_ca_takes_the_key_identifier(server, old):
+    ca, namesake = ExternalCa(), ExternalCa()
+    old.root = {"certificate": pem(ca.root(b"former")), "private_key": ca.key_pem}
+    await adopt_mount(server, "pki", {**old.entries(), **revocation_entry(ca.sign(7, None))})
+    await server.call("delete", "pki/root")
+    for bundle in (ca.bundle(b"renewed"), namesake.bundle(b"former")):
+        await server.call("update", "pki/issuers/import/bundle", {"pem_bundle": bundle})
+    assert [entry.serial_number for entry in await crl(server)] == [7]
+
+
 async def test_settings(server, old):
     urls = {"issuing_certificates": ["http://ca.example.com/ca"], "enable_templating": False}
     tidying = {"enabled": True, "interval_duration": 3600 * 10**9, "tidy_cert_store": True, "pause_duration": 10**9}

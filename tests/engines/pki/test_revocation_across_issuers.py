@@ -75,6 +75,17 @@ def test_the_crl_of_a_renewed_ca_keeps_its_revocations(pki):
     assert pki.crl(pki.add(ca, ca.root(b"renewed"))) == {7}
 
 
+@pytest.mark.parametrize("key_id", [None, b"former", b"unknown"])
+def test_a_revocation_stays_with_its_ca_when_another_ca_takes_the_key_identifier(pki, key_id):
+    ca, namesake = ExternalCa(), ExternalCa()
+    former = pki.add(ca, ca.root(b"former"))
+    leaf = pki.revoke(ca.sign(7, key_id))
+    pki.api.require("DELETE", f"pki/issuer/{pki.ids[former]}")
+    pki.add(namesake, namesake.root(b"former"))
+    renewed = pki.add(ca, ca.root(b"renewed"))
+    assert (pki.crl(renewed), pki.ocsp_says_revoked(renewed, leaf)) == ({7}, True)
+
+
 def test_a_ca_with_a_new_key_starts_with_an_empty_crl(pki):
     ca, rotated = ExternalCa(), ExternalCa()
     former = pki.add(ca, ca.root(b"former"))
