@@ -164,11 +164,17 @@ class RevocationStore(Store):
         revocations, folders = await read_revocations(storage, serial), index_folders(authorities, certificate)
         if (stored_der := await storage.get(CERTIFICATES + serial)) is None:
             self.store_certificate(storage, serial, der)
-        is_stored = stored_der in (None, der) or _is_same(parse_certificate(stored_der), certificate)
+
+        def is_this_certificate(other_der: bytes) -> bool:
+            """The signer counts too, because another CA with the same name can sign the same content."""
+            other, signers = parse_certificate(other_der), authorities.issuers_of_certificate
+            return other is not None and _is_same(other, certificate) and signers(other) == signers(certificate)
+
+        is_stored = stored_der is None or stored_der == der or is_this_certificate(stored_der)
 
         def is_recorded(other: Revocation) -> bool:
             if other.certificate:
-                return _is_same(parse_certificate(base64.b64decode(other.certificate)), certificate)
+                return is_this_certificate(base64.b64decode(other.certificate))
             return is_stored and other.authority in (claimed_authority(certificate), *folders)
 
         if (revocation := next(filter(is_recorded, revocations), None)) is None:

@@ -8,6 +8,8 @@ from caveau.tests.engines.pki.conftest import certificate
 from caveau.tests.engines.pki.external_ca import ExternalCa, pem
 from caveau.tests.engines.pki.relying_party import listed_serials, ocsp_path, ocsp_says_revoked
 from caveau.tests.support.api import Api
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
 
 pytestmark = pytest.mark.heavy
 
@@ -84,6 +86,21 @@ def test_a_revocation_stays_with_its_ca_when_another_ca_takes_the_key_identifier
     pki.add(namesake, namesake.root(b"former"))
     renewed = pki.add(ca, ca.root(b"renewed"))
     assert (pki.crl(renewed), pki.ocsp_says_revoked(renewed, leaf)) == ({7}, True)
+
+
+@pytest.mark.parametrize("key_id", [None, b"own", b"other"])
+def test_a_revoked_copy_that_another_ca_has_signed_does_not_stand_for_the_certificate(pki, key_id):
+    ca, namesake = ExternalCa(), ExternalCa()
+    issuer = pki.add(ca, ca.root(b"own"))
+    pki.add(namesake, namesake.root(b"other"))
+    leaf = ca.sign(7, key_id)
+    validity = leaf.not_valid_before_utc, leaf.not_valid_after_utc
+    builder = x509.CertificateBuilder(leaf.issuer, leaf.subject, leaf.public_key(), 7, *validity, list(leaf.extensions))
+    copy = pki.revoke(builder.sign(namesake.key, hashes.SHA256()))
+    assert copy.tbs_certificate_bytes == leaf.tbs_certificate_bytes
+    pki.revoke(leaf)
+    assert (pki.crl(issuer), pki.ocsp_says_revoked(issuer, leaf)) == ({7}, True)
+    assert pki.crl(pki.add(ca, ca.root(b"renewed"))) == {7}
 
 
 def test_a_ca_with_a_new_key_starts_with_an_empty_crl(pki):
