@@ -44,7 +44,7 @@ try:
     with open(sys.path[0], "rb") as source, open(copy, "wb") as target:
         target.write(source.read())
     sys.path[0] = copy
-except (AttributeError, OSError):  # Only Linux has such files.
+except (AttributeError, ImportError, OSError):  # Only Linux has such files.
     pass
 
 import caveau
