@@ -52,9 +52,10 @@ take /opt/caveau /opt/caveau/bin/python "$standard" /bin/busybox /usr/bin/setpri
 take /etc/ssl /usr/lib/ssl /usr/share/ca-certificates /etc/nsswitch.conf /etc/protocols /etc/services /etc/os-release
 libraries=$(find "$python" /usr/bin/setpriv "$standard" "$installed" -type f \( -name '*.so*' -o -perm /111 \) \
     -exec ldd {} + 2>/dev/null | grep -o ' */[^ :]* (' | tr -d ' (' | sort -u)
-# glibc loads the last library on demand.
+# glibc loads libgcc_s on demand, and a Go plugin that was built with cgo can need libresolv.
+system=$(dirname "$(readlink -f /lib/*/libc.so.6)")
 # shellcheck disable=SC2086 # a list
-take $libraries "$(dirname "$(readlink -f /lib/*/libc.so.6)")/libgcc_s.so.1"
+take $libraries "$system/libgcc_s.so.1" "$system/libresolv.so.2"
 # The SQL Server driver converts text with glibc's character sets, which take 8 MB.
 [ ! -d "$installed/mssql_python" ] || take /usr/lib/*/gconv
 cp -a /etc/ld.so.conf /etc/ld.so.conf.d "$target/etc"
