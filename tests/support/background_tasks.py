@@ -9,7 +9,7 @@ ROOT = Path(__file__).parents[2]
 PACKAGES = (
     "auth", "clouds", "engines", "framework", "plugins", "server", "storage", "common",
 )  # fmt: skip
-_STARTERS = "create_task", "ensure_future", "spawn", "start_task", "Thread"
+_STARTERS = "create_task", "ensure_future", "shield", "spawn", "start_task", "Thread"
 
 
 def started_tasks() -> set[str]:
@@ -22,6 +22,8 @@ def started_tasks() -> set[str]:
         for node in ast.walk(ast.parse(source)):
             if isinstance(node, ast.Call) and ast.unparse(node.func).rpartition(".")[2] in _STARTERS:
                 work = node.args[0] if node.args else node.keywords[0].value
+                if ast.unparse(node.func).endswith("shield") and not isinstance(work, ast.Call):
+                    continue  # It waits for a task that was started elsewhere.
                 name = ast.unparse(work.func if isinstance(work, ast.Call) else work).partition(":")[0]
                 if not name.endswith((".run", ".watch", ".work")):  # these say nothing without their object
                     name = name.rpartition(".")[2]
