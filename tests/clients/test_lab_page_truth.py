@@ -108,9 +108,9 @@ class Observer:
             cut = {f"n{a + 1} to n{b + 1}" for (a, b), link in wires._links.items() if link.cut}
             self.cuts.append((wires._loop.time(), cut))
 
-        def observe_start(run, rows, began, values):
+        def observe_start(run, rows, began, *final_read):
             self.began = began
-            collect(run, rows, began, values)
+            collect(run, rows, began, *final_read)
 
         monkeypatch.setattr(TracedDriver, "__init__", remember_driver)
         monkeypatch.setattr(Process, "run", run_and_observe)
