@@ -425,23 +425,24 @@ def test_oidc_login_with_mfa(chromium, server, client, node):
 
 
 def test_a_device_login_that_is_cancelled_during_a_poll_polls_no_more(chromium, server, client, node):
-    with openid_provider(node, f"{server.address}/ui/vault/auth/oidc/oidc/callback") as issuer:
-        client.sys.enable_auth_method("oidc", description="House account", config={"listing_visibility": "unauth"})
+    with openid_provider(node, f"{server.address}/ui/vault/auth/device/oidc/callback") as issuer:
+        listed = {"listing_visibility": "unauth"}
+        client.sys.enable_auth_method("oidc", path="device", description="Your phone", config=listed)
         secret = {"oidc_client_id": "caveau", "oidc_client_secret": "the secret of caveau"}
-        client.write("auth/oidc/config", oidc_discovery_url=issuer, default_role="tv", **secret)
-        client.write("auth/oidc/role/tv", user_claim="sub", callback_mode="device", poll_interval=1)
+        client.write("auth/device/config", oidc_discovery_url=issuer, default_role="tv", **secret)
+        client.write("auth/device/role/tv", user_claim="sub", callback_mode="device", poll_interval=1)
         log_out(chromium, server)
         chromium.run("""const send = fetch;
             window.polls = [];
             window.fetch = (url, init) => url.endsWith("/poll")
                 ? new Promise((resolve) => send(url, init).then((response) => polls.push(() => resolve(response))))
                 : send(url, init)""")
-        chromium.click("Log in with House account")
+        chromium.click("Log in with Your phone")
         until(lambda: chromium.run("return polls.length"))
         chromium.run("polls.pop()()")
         until(lambda: chromium.run("return polls.length"))  # A pending login is polled again.
         chromium.click("Cancel")
-        chromium.wait_for_text("Log in with House account")
+        chromium.wait_for_text("Log in with Your phone")
         # The page schedules its next poll when it has read the response, which is long before the last timer here.
         assert not chromium.run("""const schedule = setTimeout, delays = [];
             window.setTimeout = (task, delay) => (delays.push(delay), schedule(task, delay));
