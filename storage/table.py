@@ -59,6 +59,7 @@ _MESSAGES_BY_ERROR = {
     "SQLITE_IOERR": "the disk reports an I/O error",
     "SQLITE_IOERR_READ": f"the disk cannot read the file: {_REPAIR_ADVICE}",
     "SQLITE_IOERR_CORRUPTFS": f"the disk cannot read the file: {_REPAIR_ADVICE}",
+    "SQLITE_IOERR_SHORT_READ": f"the file is truncated: {_REPAIR_ADVICE}",
     "SQLITE_IOERR_SHMSIZE": "the disk is full",
     "SQLITE_CORRUPT": f"the file is damaged: {_REPAIR_ADVICE}",
     "SQLITE_NOTADB": f"the file is damaged or is not a database: {_REPAIR_ADVICE}",
@@ -266,4 +267,5 @@ def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
 def is_corruption(error: BaseException) -> bool:
     """Return whether an error of SQLite means that the database file is damaged, or has an unreadable block."""
     name = str(getattr(error, "sqlite_errorname", ""))
-    return name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB", "SQLITE_IOERR_CORRUPTFS"))
+    # A short read is no error of the disk: a page of a long value is beyond the end of the file.
+    return name.startswith(("SQLITE_CORRUPT", "SQLITE_NOTADB", "SQLITE_IOERR_CORRUPTFS", "SQLITE_IOERR_SHORT_READ"))

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, closing
 from pathlib import Path
 
 import pytest
-from caveau.common.errors import InvalidRequest, StoreError
+from caveau.common.errors import DamagedFile, InvalidRequest, StoreError
 from caveau.storage.schema import FORMAT
 from caveau.storage.sqlite import SqliteStore
 
@@ -190,6 +190,17 @@ async def test_a_file_of_garbage_is_reported_as_damaged(tmp_path: Path) -> None:
     await asyncio.to_thread((tmp_path / "x.db").write_bytes, b"noise" * 1000)
     with pytest.raises(StoreError, match=r"x\.db: the file is damaged"):
         await SqliteStore(tmp_path / "x.db").open()
+
+
+async def test_a_long_value_beyond_the_end_of_the_file_is_reported_as_damage(tmp_path: Path) -> None:
+    path = tmp_path / "x.db"
+    async with open_store(path) as store:
+        await store.commit({"long": b"x" * 100_000})
+    async with open_store(path) as store:
+        await store.commit({"short": b"x"})  # SQLite then takes the file's size from the WAL.
+        await asyncio.to_thread(os.truncate, path, 50_000)
+        with pytest.raises(DamagedFile, match="caveau operator repair"):
+            await store.get("long")
 
 
 async def test_damaged_page_is_reported_not_misread(tmp_path: Path) -> None:

@@ -57,3 +57,17 @@ def test_a_row_outside_the_damaged_page_that_is_absent_was_deleted(location, tmp
 def test_a_truncated_file_keeps_its_first_pages(location, tmp_path):
     os.truncate(location.database, location.database.stat().st_size - 2 * PAGE_BYTES)
     assert count_kept(location, tmp_path / "new") > 150
+
+
+@pytest.mark.parametrize("offset", [0, 837])
+def test_a_file_that_ends_within_a_long_value_keeps_the_earlier_rows(tmp_path, offset):
+    rows = {f"key/{number:03}": _ciphertext(300 + 700 * (number % 16)) for number in range(32)}
+    location = Location.find(asyncio.run(write_sqlite(tmp_path / "data", [rows])))
+    kept = []
+    for size in reversed(range(offset, location.database.stat().st_size, PAGE_BYTES)):
+        os.truncate(location.database, size)
+        (directory := tmp_path / str(size)).mkdir()
+        with closing(Salvage(location, directory)) as salvage:
+            assert all(salvage.may_be_missing(key) for key in rows if salvage.get(key) is None)
+            kept.append(sum(salvage.get(key) == value for key, value in rows.items()))
+    assert kept[0] > 24
