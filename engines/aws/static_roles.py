@@ -119,7 +119,7 @@ class StaticRoleRoutes(ConfigRoutes):
     @update("static-roles/{name:account}", exists="static_role_exists", external=True)
     async def write_static_role(self, req: Request, p: StaticRoleParams) -> dict[str, Any]:
         """Create or update a static role. On creation, the user gets a new access key. If the user already has two, the
-        older one is deleted.
+        older one is deleted, or the newer one if this mount or one of its roles uses the older one.
         """
         async with self._locks(p.name):
             return await self._write_static_role(req, p)
