@@ -5,7 +5,7 @@ The ledger does not record what happens here, so no other check can follow.
 
 from __future__ import annotations
 
-from itertools import permutations
+from itertools import permutations, product
 
 from caveau.tests.access_model import logins
 from caveau.tests.access_model.credentials import App, key_in
@@ -86,23 +86,26 @@ class Person:
             self.password = _NEW_PASSWORD
 
     def logs_in(self):
-        """Try the password with each way to assign the person's apps to the methods."""
+        """Try the password with each way to assign the person's apps to the methods, and each set of recovery codes.
+
+        After a merge, the person has the codes of both entities, but only one set may still work.
+        """
         if not self.password:
             return any(logins.sign_in(self.client, device).auth.get("client_token") for device in self.passkeys)
-        for apps in permutations(self.apps[-3:]):
+        for codes, apps in product([*filter(None, self.codes)] or [[]], permutations(self.apps[-3:])):
             self.client.wait(31)  # for unused codes
             auth = self.client.post("", self.account.login_path, password=self.password).auth
             if requirement := auth.get("mfa_requirement"):
                 body = {
                     "mfa_request_id": requirement["mfa_request_id"],
-                    "mfa_payload": self._prove(requirement, [*apps]),
+                    "mfa_payload": self._prove(requirement, [*apps], codes),
                 }
                 auth = self.client.post("", "sys/mfa/validate", **body).auth
             if auth.get("client_token"):
                 return True
         return False
 
-    def _prove(self, requirement, apps):
+    def _prove(self, requirement, apps, codes):
         payload, passkey = {}, requirement.get("passkey") or {"constraints": (), "options": {}}
         offered = {each["id"] for each in passkey["options"].get("allowCredentials", ())}
         devices = [each for each in self.passkeys if each.id in offered]
@@ -120,8 +123,8 @@ class Person:
                 payload[method["id"]] = [self.apps[-1].code(self.client)]
             elif apps and not (method.get("recovery_codes_only") or name in needs_code):
                 payload[method["id"]] = [App(apps.pop(0).key, "").code(self.client)]
-            elif any(self.codes):
-                payload[method["id"]] = [next(filter(None, self.codes)).pop()]
+            elif codes:
+                payload[method["id"]] = [codes.pop()]
         return payload
 
 

@@ -16,6 +16,7 @@ _ALSO_NEEDS = {
     r"identity/entity/id/[^/]+/lost-phone": _REVOKE + _MFA,
     r"identity/entity/id/[^/]+/(offboard|reset-password|invitation)|identity/user": _REVOKE + _MFA + _USERS + _GRANT,
     r"identity/machine.*": _REVOKE + _MFA + _USERS + _GRANT,
+    r"identity/certificate-name/.*": ("auth/approle/role/nas", "pki/sign-verbatim"),
     r"identity/(entity|group).*|auth/[^/]+/users/.*": _MFA,
     r"identity/mfa/require": ("identity/mfa/login-enforcement/x", "identity/mfa/method/totp/x"),
     r"sys/(grants/.*|remount|mounts/[^/]+/tune)": _GRANT,
