@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import ssl
+from contextlib import contextmanager
 
 import pytest
 from caveau.auth.okta import login as module
@@ -91,9 +92,9 @@ class Okta:
         return [{"id": "00g", "profile": {"name": name}} for name in self.groups[number : number + 1]]
 
 
-@pytest.fixture(scope="module")
-def okta(tmp_path_factory):
-    ca, mock = CertificateAuthority(tmp_path_factory.mktemp("okta")), Okta()
+@contextmanager
+def serve_okta(directory):
+    ca, mock = CertificateAuthority(directory), Okta()
     pair, context = ca.issue("okta"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(pair.cert, pair.key)
     mock.trusted = ca.pem.read_text()
@@ -104,8 +105,14 @@ def okta(tmp_path_factory):
 
 
 @pytest.fixture
+def okta(tmp_path_factory):
+    """Each test has its own mock, because a request that a login has abandoned can arrive after the test has ended."""
+    with serve_okta(tmp_path_factory.mktemp("okta")) as mock:
+        yield mock
+
+
+@pytest.fixture
 async def server(okta, monkeypatch):
-    okta.reset()
     monkeypatch.setattr(module, "HttpClient", lambda: HttpClient(okta.trusted))
     monkeypatch.setattr(module, "_POLL_SECONDS", 0.001)
     server = await Server().start()

@@ -16,7 +16,7 @@ from caveau.tests.auth.test_azure import microsoft  # noqa: F401
 from caveau.tests.auth.test_gcp import cloud  # noqa: F401
 from caveau.tests.auth.test_github import github  # noqa: F401
 from caveau.tests.auth.test_kubernetes import shared_api  # noqa: F401
-from caveau.tests.auth.test_okta import okta  # noqa: F401
+from caveau.tests.auth.test_okta import serve_okta
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_json
 
@@ -44,14 +44,15 @@ CASES = [
 
 
 @pytest.fixture(scope="module")
-def peers(request, ldap, radius):
+def peers(request, ldap, radius, tmp_path_factory):
     names = {"amazon": "amazon", "microsoft": "microsoft", "google": "cloud", "kubernetes": "shared_api"}
-    names |= {"github": "github", "okta": "okta", "ldap": "ldap", "radius": "radius"}
+    names |= {"github": "github", "ldap": "ldap", "radius": "radius"}
     peers = SimpleNamespace(**{name: request.getfixturevalue(fixture) for name, fixture in names.items()})
     peers.provider = web_tokens.Provider()
     peers.amazon.instance_session = peers.amazon.session(peers.amazon.web, peers.amazon.machine)
     with (
         active_directory(ldap.port) as peers.active_directory,
+        serve_okta(tmp_path_factory.mktemp("okta")) as peers.okta,
         serve_json(certificates.ocsp_response) as peers.ocsp,
         serve_json(peers.provider.handle) as address,
         pytest.MonkeyPatch.context() as patch,
