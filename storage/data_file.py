@@ -152,8 +152,8 @@ class HasDataFile(Protocol):
     def check_structure(self, pause: Callable[[], bool]) -> None:
         """Call ``check_structure`` on the current file."""
 
-    def has_crashed(self) -> bool:
-        """Return whether the file had not been closed when the store was opened."""
+    def is_suspect(self) -> bool:
+        """Return whether the file had not been closed, or showed signs of damage, when the store was opened."""
 
     async def drop_cached_pages(self) -> None:
         """Empty SQLite's caches, which hide damage."""

@@ -199,7 +199,7 @@ class SqliteStore:
     def check_structure(self, pause: Callable[[], bool]) -> None:
         check_structure(self._require_table(), pause)
 
-    def has_crashed(self) -> bool:
+    def is_suspect(self) -> bool:
         return self._has_crashed
 
     async def drop_cached_pages(self) -> None:

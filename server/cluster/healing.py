@@ -11,7 +11,6 @@ import asyncio
 import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from math import inf
 from typing import TYPE_CHECKING
 
 from ...common.errors import CaveauError, Sealed, StorageDamaged, Unavailable
@@ -30,8 +29,7 @@ if TYPE_CHECKING:
 _log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_SECONDS = 0.1
-_TRANSFER_RETRY_SECONDS = 10.0
-"""The pause after a leadership transfer has failed, because writes wait during each attempt."""
+_POLL_INTERVAL_WITHOUT_PEERS_SECONDS = 10.0
 _MAX_CONTACT_AGE_SECONDS = 1.0
 _MAX_LAG_ENTRIES = 1000
 _RECOVERING = (
@@ -53,7 +51,6 @@ class Healer:
         """Transfers the leadership. The server replaces it with a function that lets requests finish first."""
         self._root_key: bytes | None = None  # while the node waits to be unsealed
         self._transfer_lock = asyncio.Lock()
-        self._transfer_failed_at = -inf
         self._watch_task: asyncio.Task[None] | None = None
         self._tasks = tasks.Group()
         self._closed = False
@@ -129,7 +126,7 @@ class Healer:
                 if self._engine.status.log_incomplete:
                     self._health.report("file", self._marker, _RECOVERING)
                 await self.step_down()
-                await asyncio.sleep(_POLL_INTERVAL_SECONDS if has_peers else _TRANSFER_RETRY_SECONDS)
+                await asyncio.sleep(_POLL_INTERVAL_SECONDS if has_peers else _POLL_INTERVAL_WITHOUT_PEERS_SECONDS)
                 self._update_engine()
         finally:
             self._watch_task = None
@@ -140,19 +137,24 @@ class Healer:
 
     # Leadership
 
+    @property
+    def must_step_down(self) -> bool:
+        """Whether this node leads although it is damaged and a healthy voter can take over.
+
+        It must not act as the active node then, because its entries may be outdated or missing. If all voters are
+        damaged, the leader stays, so that there are no further elections.
+        """
+        return self._engine.is_damaged and self._engine.is_leader and self._has_healthy_successor()
+
     async def step_down(self) -> bool:
-        """Transfer the leadership if this node is damaged and a healthy voter can take over. Returns whether the node
-        no longer leads. If all voters are damaged, the leader stays, so that there are no further elections."""
+        """Transfer the leadership if ``must_step_down`` is true. Returns whether the node no longer leads."""
         async with self._transfer_lock:
-            now = asyncio.get_running_loop().time()
-            may_retry = now > self._transfer_failed_at + _TRANSFER_RETRY_SECONDS
-            if self._engine.is_leader and self._engine.is_damaged and may_retry and self._has_healthy_successor():
+            if self.must_step_down:
                 _log.warning("transferring the leadership, because the storage of this node is damaged")
                 try:
                     await self.transfer_leadership()
                 except CaveauError as error:
                     _log.warning("the leadership was not transferred: %s", error)
-                    self._transfer_failed_at = now
             return not self._engine.is_leader
 
     def _can_fail_over(self) -> bool:

@@ -96,7 +96,7 @@ class Leadership(Role):
         self._engine = engine
         self.node = engine.status.node
         self._reloader = reloader
-        self._switcher = RoleSwitcher(server, engine, reloader, seal, setup_failures)
+        self._switcher = RoleSwitcher(server, engine, reloader, seal, setup_failures, self._must_step_down)
         self._consistency = Consistency(engine)
         self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
@@ -132,10 +132,13 @@ class Leadership(Role):
         if self._cluster is not None and not self.is_sole_writer and self.is_leader:
             await self._after_draining(partial(self._hand_over, self._cluster), waiting_requests)
 
+    def _must_step_down(self) -> bool:
+        return self.healer is not None and self.healer.must_step_down
+
     async def _hand_over(self, cluster: ClusterNode) -> None:
         # A leader that was paused while it drained may have been replaced without knowing it yet. That is no handover.
         with suppress(Unavailable):
-            if self._engine.has_lease or await self.is_current():
+            if self._engine.has_lease or await self._confirm_leadership():
                 self._late_writes.on_handover()
         try:
             await cluster.step_down()
@@ -361,6 +364,8 @@ class Leadership(Role):
         await self._switcher.wait_until_ready()
         if (namespaces := self._server.namespaces) is None:
             raise Sealed
+        if self._must_step_down():
+            raise NoActiveNode
         if namespaces.active and term in (None, self._term):
             return _Routing.ACTIVE
         if term is not None:
@@ -426,7 +431,10 @@ class Leadership(Role):
         return Index(self._server.current.cluster["cluster_id"], self._engine.last_applied)
 
     async def is_current(self) -> bool:
-        """Return whether this node is the leader and has applied all acknowledged writes."""
+        """Return whether this node is the leader, may act as such, and has applied all acknowledged writes."""
+        return await self._confirm_leadership() and not self._must_step_down()
+
+    async def _confirm_leadership(self) -> bool:
         if not self._engine.is_leader:
             return False
         return self.is_sole_writer or (await self._consistency.wait_until_current() and self._engine.is_leader)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Callable
 from contextlib import suppress
 from time import perf_counter
 from typing import TYPE_CHECKING
@@ -39,10 +40,13 @@ class RoleSwitcher:
         reloader: StandbyReloader,
         seal: SealCore,
         setup_failures: Timing,
+        must_step_down: Callable[[], bool],
     ) -> None:
-        """``setup_failures`` records the duration of each failed attempt to become active."""
+        """``setup_failures`` records the duration of each failed attempt to become active. A leader does not become
+        active while ``must_step_down`` returns true.
+        """
         self._server, self._engine, self._reloader = server, engine, reloader
-        self._seal, self._setup_failures = seal, setup_failures
+        self._seal, self._setup_failures, self._must_step_down = seal, setup_failures, must_step_down
         self.epoch = 0  # incremented whenever the engine reports that this node is a follower or has failed
         self._loaded_epoch = 0  # the value of ``epoch`` when the stored data was last loaded
         self._task: asyncio.Task[None] | None = None
@@ -71,8 +75,10 @@ class RoleSwitcher:
         """
         while True:
             role_state = self._engine.is_leader, self.epoch
+            if is_deferred := self._must_step_down():
+                self.schedule()  # in case the successor fails
             try:
-                await self._server.serve(active=self._engine.is_leader)
+                await self._server.serve(active=self._engine.is_leader and not is_deferred)
                 return
             except Exception as error:
                 if role_state == (self._engine.is_leader, self.epoch):
@@ -96,6 +102,8 @@ class RoleSwitcher:
                     while (namespaces := self._server.namespaces) is not None and not self._matches_role(namespaces):
                         began = perf_counter()
                         self._role_reported.clear()
+                        if self._must_step_down():
+                            break
                         try:
                             await self.serve()
                         except WrongRootKey:

@@ -69,13 +69,13 @@ class StorageMonitor:
     async def start(self) -> None:
         """Start the schedule, after the barrier has been unsealed.
 
-        A file that is small or was not closed is checked immediately, because damage can hide a policy from requests.
+        A file that is small or suspect is checked immediately, because damage can hide a policy from requests.
         """
         store, is_checked = self._seal.physical, True
         with suppress(StoreError, OSError):  # the scrub will report it
             if isinstance(store, HasDataFile):
                 size = (await asyncio.to_thread(store.data_file().stat)).st_size
-                if is_checked := size <= _MAX_UNSEAL_CHECK_BYTES or store.has_crashed():
+                if is_checked := size <= _MAX_UNSEAL_CHECK_BYTES or store.is_suspect():
                     await Scrub(self._seal.barrier, UNENCRYPTED_KEYS, throttled=False).check_file()
                 await self.health.heal()
         if self._scheduled:

@@ -105,6 +105,7 @@ class NodeStorage:
         try:
             self.state_machine.compare_with_log(log.entries)
         except DamagedFile as error:  # the node can still serve what is intact, and the scrub reports the rest
+            self.state_machine.is_suspect = True
             _log.warning("%s is damaged, so it could not be compared with the Raft log", error.path)
         return log
 

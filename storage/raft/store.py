@@ -61,8 +61,8 @@ class RaftStore:
     def check_structure(self, pause: Callable[[], bool]) -> None:
         self.driver.table.check_structure(pause)
 
-    def has_crashed(self) -> bool:
-        return self.driver.state_machine.has_crashed
+    def is_suspect(self) -> bool:
+        return self.driver.state_machine.is_suspect
 
     async def drop_cached_pages(self) -> None:
         self.driver.table.drop_cached_pages()

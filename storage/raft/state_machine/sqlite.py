@@ -77,8 +77,8 @@ class SqliteStateMachine:
         self.index, self.term, self.snapshot_index = INITIAL_INDEX, 0, 0
         self.configuration = Configuration()
         self.size_bytes = 0
-        self.has_crashed = False
-        """Whether the file had not been closed when it was opened."""
+        self.is_suspect = False
+        """Whether the file had not been closed when it was opened, or could not be confirmed by the log."""
 
     @property
     def unseal_copy(self) -> UnsealCopy | None:
@@ -90,7 +90,7 @@ class SqliteStateMachine:
         """Open the newest state file or create an empty one, and delete leftover files. Raises StoreError."""
         try:
             state_paths = sorted(list_directory(self._path, RAFT_STATE_PATTERN))
-            self.has_crashed = any(exists(wal_path(path)) for path in state_paths)
+            self.is_suspect = has_crashed = any(exists(wal_path(path)) for path in state_paths)
             for pattern in ("state.part*", "sending-*.part*", "receiving.part*"):
                 for leftover in list_directory(self._path, pattern):
                     leftover.unlink()
@@ -105,7 +105,7 @@ class SqliteStateMachine:
                 state_paths = [self._generation_path(1)]
                 state_file.rename_durably(partial_path, state_paths[0])
             self._switch_to(int(state_paths[-1].stem.removeprefix("state-"), 16))
-            if self.has_crashed:
+            if has_crashed:
                 # The crash may have interrupted the checkpoint in ``apply``, and those entries are not applied again.
                 sync_path(wal_path(state_paths[-1]))
             self._remove_old_generations()
@@ -133,6 +133,7 @@ class SqliteStateMachine:
         applied = (entry for entry in reversed(entries) if entry.index <= self.index)
         with self._translate_errors():
             if rows := find_outdated_rows(self._writer.connection, applied):
+                self.is_suspect = True  # it may also have lost changes that are too old to be compared
                 _log.warning(
                     "%s had lost %d recent changes, which were restored from the Raft log. The disk may be failing: "
                     "check the other entries with `caveau operator verify`",

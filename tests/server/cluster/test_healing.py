@@ -5,8 +5,13 @@ from __future__ import annotations
 import asyncio
 import sqlite3
 from contextlib import closing
+from unittest.mock import patch
 
 import pytest
+from caveau.server.cluster.cluster import Cluster
+from caveau.server.repair import monitor
+from caveau.storage import digest
+from caveau.storage.raft.interface import MembershipRefused
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
 
@@ -86,6 +91,23 @@ async def damage_while_running(node, pattern):
     await asyncio.to_thread(damage, await state_file(node))
 
 
+async def lose_entries(node, pattern):
+    """Remove entries as a dropped flush does, so that the file stays valid and only its digest shows the loss."""
+
+    def lose(path):
+        with closing(sqlite3.connect(path)) as state, state, digest.unchanged(state):
+            assert state.execute("DELETE FROM kv WHERE k LIKE ?", (pattern,)).rowcount
+
+    await asyncio.to_thread(lose, await state_file(node))
+
+
+async def write_past_the_log_comparison(node):
+    """Write so much that a restarted node does not restore the earlier writes from its log."""
+    for _ in range(5):
+        await node.write("kv/filler", password="x" * 500_000)
+    await node.write("kv/recent", password="recent")
+
+
 async def autopilot(cluster):
     return (await cluster.nodes[await cluster.leader()].get("sys/storage/raft/autopilot/state"))[1].get("data", {})
 
@@ -121,6 +143,69 @@ async def test_a_damaged_leader_transfers_its_leadership_and_forwards_the_read(r
     assert await read(node, "uncached") == "uncached"
     assert "transferring the leadership" in node.log
     await eventually(lambda: HEALTHY_AGAIN in node.log, problem=lambda: node.log)
+
+
+@pytest.mark.parametrize("is_elected_while_unsealing", [False, True])
+async def test_a_damaged_node_that_wins_an_election_does_not_become_active(
+    cluster, monkeypatch, is_elected_while_unsealing
+):
+    a, b, c = cluster.nodes.values()
+    await b.stop()  # so that it cannot be elected, because its log is shorter
+    await write_past_the_log_comparison(a)
+    await c.stop()
+    await a.stop()
+    await lose_entries(c, "%/uncached")
+    await cluster.start("b")
+    check_file = monitor.StorageMonitor.start
+
+    async def check_file_slowly(self):
+        await check_file(self)
+        await eventually(lambda: "transferring the leadership" in c.log)
+
+    if is_elected_while_unsealing:
+        monkeypatch.setattr(monitor.StorageMonitor, "start", check_file_slowly)
+    results = []
+
+    async def is_healed():
+        results.extend(await asyncio.gather(read(b, "uncached"), read(c, "uncached")))
+        return HEALTHY_AGAIN in c.log
+
+    with patch.object(Cluster, "step_down", side_effect=MembershipRefused("the transfer timed out")):
+        await cluster.start("c")
+        await eventually(lambda: "the leadership was not transferred" in c.log, problem=lambda: c.log)
+        results.extend(await asyncio.gather(read(b, "uncached"), read(c, "uncached")))
+    await poll(is_healed, problem=lambda: c.log)
+    assert set(results) <= {"uncached", 503}
+    assert "this node is active" not in c.log
+    await wait_until_readable(c, "uncached")
+
+
+async def test_a_damaged_leader_serves_nothing_until_its_transfer_has_succeeded(restarted):
+    node = restarted.nodes[await restarted.leader()]
+    await lose_entries(node, "%/uncached")
+    with patch.object(Cluster, "step_down", side_effect=MembershipRefused("the transfer timed out")):
+        await node.write("sys/storage/verify")
+        await eventually(lambda: "the leadership was not transferred" in node.log, problem=lambda: node.log)
+        assert await read(node, "uncached") == 503
+        assert (await node.request("POST", "kv/wifi", {"password": "new"}))[0] == 503
+    assert await read(node, "uncached") == "uncached"
+
+
+@pytest.mark.parametrize("has_lost_recent_write", [False, True])
+async def test_a_large_file_is_checked_before_the_unseal_if_it_has_lost_recent_writes(
+    cluster, monkeypatch, has_lost_recent_write
+):
+    monkeypatch.setattr(monitor, "_MAX_UNSEAL_CHECK_BYTES", 0)
+    # The background check of this small file would finish before the unseal does.
+    monkeypatch.setattr(monitor.StorageMonitor, "_run_schedule", lambda *_: asyncio.Event().wait())
+    await write_past_the_log_comparison(cluster.nodes["a"])
+    await wait_until_readable(node := cluster.nodes["c"], "recent")
+    await node.stop()
+    await lose_entries(node, "%/uncached")
+    if has_lost_recent_write:
+        await lose_entries(node, "%/recent")
+    await cluster.start("c")
+    assert ("storage damage in" in node.log) == has_lost_recent_write
 
 
 async def test_a_damaged_leader_does_not_replace_an_entry_that_its_peers_have(restarted):

@@ -164,7 +164,8 @@ async def test_only_a_read_is_repeated_after_storage_damage(two, monkeypatch, op
 
     async def find_damage():
         local = SimpleNamespace(attempt=heals is not None, heal=AsyncMock(return_value=heals))
-        node.core.role.healer = SimpleNamespace(local=local, step_down=AsyncMock(return_value=steps_down))
+        step_down = AsyncMock(return_value=steps_down)
+        node.core.role.healer = SimpleNamespace(local=local, step_down=step_down, must_step_down=False)
         raise CorruptEntry("key")
 
     run_after(monkeypatch, node.core, "handle", find_damage)
