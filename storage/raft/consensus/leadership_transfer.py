@@ -59,14 +59,16 @@ class LeadershipTransfer:
         elif not connected_voters:
             callback(MembershipRefused("no other voter is connected"))
         else:
-            self._target = target or max(
-                connected_voters,
-                key=lambda voter: (not report_of(voter).state_damaged, replication.match_index(voter), voter),
-            )
+            self._target = target or max(connected_voters, key=self._rank)
             self._deadline = self._clock() + 2 * self._timeouts.election
             self._sent_timeout_now, self._callback = False, callback
             replication.transferring_leadership = True
             self._outbox.explain(Reason.TRANSFER_STARTED, self._target)
+
+    def _rank(self, voter: str) -> tuple[bool, int, float, str]:
+        """The last contact counts because in an idle cluster, a frozen voter has the whole log too."""
+        progress = self._replication.progress[voter]
+        return not self._damage.of_peer(voter).state_damaged, progress.match_index, progress.last_contact, voter
 
     def advance(self) -> None:
         """Revoke the lease and send TimeoutNow once the target has the whole log and all of it is committed. Aborts the
