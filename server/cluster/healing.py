@@ -30,8 +30,7 @@ _log = logging.getLogger(__name__)
 
 _POLL_INTERVAL_SECONDS = 0.1
 _POLL_INTERVAL_WITHOUT_PEERS_SECONDS = 10.0
-_MAX_CONTACT_AGE_SECONDS = 1.0
-_MAX_LAG_ENTRIES = 1000
+_TRANSFER_RETRY_SECONDS = 1.0
 _RECOVERING = (
     "this node may have lost log entries, and does not vote until it has recovered them. "
     "It recovers automatically once all other voters are running and unsealed"
@@ -92,9 +91,27 @@ class Healer:
 
         A snapshot would not replace a damaged segment of the log, and the node has the log's entries in memory.
         """
-        health = self._health
-        files = [file for file in health.findings("file") if file.subject != self._marker and not file.is_about_log]
-        self._engine.set_state_damaged(bool(health.count("entry") or files))
+        self._engine.set_state_damaged(bool(self._health.count("entry")) or self._is_state_file_damaged())
+
+    def _is_state_file_damaged(self) -> bool:
+        return any(file.subject != self._marker and not file.is_about_log for file in self._health.findings("file"))
+
+    async def require_reliable_entries(self, timeout_seconds: float) -> None:
+        """Wait until the peers have replaced a state file whose entries may be outdated or missing. Raises Unavailable.
+
+        A leader without a healthy successor is exempt, because only requests to it can repair the cluster.
+        """
+
+        def is_waiting() -> bool:
+            return self._is_state_file_damaged() and (self.must_step_down or not self._engine.is_leader)
+
+        if self._watch_task is not None and is_waiting():
+            await asyncio.wait({self._watch_task}, timeout=timeout_seconds)
+            if is_waiting():
+                raise Unavailable(
+                    "the storage of this node is damaged, so it cannot check permissions until its peers have "
+                    "repaired it; try again"
+                )
 
     def on_state_replaced(self) -> None:
         """Clear the findings about a state machine that a snapshot has replaced."""
@@ -125,7 +142,8 @@ class Healer:
             while self._engine.is_damaged:
                 if self._engine.status.log_incomplete:
                     self._health.report("file", self._marker, _RECOVERING)
-                await self.step_down()
+                if not await self.step_down() and self.must_step_down:
+                    await asyncio.sleep(_TRANSFER_RETRY_SECONDS)
                 await asyncio.sleep(_POLL_INTERVAL_SECONDS if has_peers else _POLL_INTERVAL_WITHOUT_PEERS_SECONDS)
                 self._update_engine()
         finally:
@@ -168,16 +186,11 @@ class Healer:
         return any(peer.id in voters and peer.connected and not peer.damaged for peer in status.peers)
 
     def _has_healthy_successor(self) -> bool:
-        """Return whether an undamaged voter has responded to this leader recently, and can catch up from the log."""
+        """Return whether an undamaged voter is connected to this leader, and can catch up from the log."""
         status = self._engine.status
         voters = {server.id for server in status.configuration.voters}
-        min_index = max(status.first_index, status.last_index - _MAX_LAG_ENTRIES)
         return any(
-            peer.id in voters
-            and peer.connected
-            and not peer.damaged
-            and peer.match_index >= min_index
-            and peer.seconds_since_contact < _MAX_CONTACT_AGE_SECONDS
+            peer.id in voters and peer.connected and not peer.damaged and peer.match_index >= status.first_index
             for peer in status.peers
         )
 

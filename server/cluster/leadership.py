@@ -355,6 +355,8 @@ class Leadership(Role):
             return _Routing.LOCAL  # the node is sealed
         if (route := self._server.node_local_route(request)) is not None:
             if route.auth:
+                if self.healer is not None:
+                    await self.healer.require_reliable_entries(_WAIT_TIMEOUT_SECONDS)
                 await self._require_current()  # the token may have been revoked
             return _Routing.LOCAL
         if self.failure:
@@ -364,8 +366,6 @@ class Leadership(Role):
         await self._switcher.wait_until_ready()
         if (namespaces := self._server.namespaces) is None:
             raise Sealed
-        if self._must_step_down():
-            raise NoActiveNode
         if namespaces.active and term in (None, self._term):
             return _Routing.ACTIVE
         if term is not None:
@@ -402,7 +402,7 @@ class Leadership(Role):
     async def _handle_as_active(self, request: LogicalRequest) -> Response:
         """Handle a request as the active node: confirm leadership first, and add the index header after a write.
 
-        Raises NeedsLeader if leadership cannot be confirmed.
+        Raises NeedsLeader if leadership cannot be confirmed, and NoActiveNode if this node must give it up.
         """
         reads, engine, epoch = request.op in READ_OPERATIONS, self._engine, self._switcher.epoch
         # A deposed leader cannot commit, but many requests that are not reads commit nothing, such as a decryption or
@@ -412,6 +412,8 @@ class Leadership(Role):
             # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
             if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
+        if self._must_step_down():
+            raise NoActiveNode
         term = self._term
         self._seal.barrier.health.write_requests += not reads
         try:

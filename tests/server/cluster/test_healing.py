@@ -11,6 +11,7 @@ import pytest
 from caveau.server.cluster.cluster import Cluster
 from caveau.server.repair import monitor
 from caveau.storage import digest
+from caveau.storage.raft.consensus.damage import Damage
 from caveau.storage.raft.interface import MembershipRefused
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
@@ -189,6 +190,61 @@ async def test_a_damaged_leader_serves_nothing_until_its_transfer_has_succeeded(
         assert await read(node, "uncached") == 503
         assert (await node.request("POST", "kv/wifi", {"password": "new"}))[0] == 503
     assert await read(node, "uncached") == "uncached"
+
+
+@pytest.mark.parametrize("frozen", [0, 1])
+async def test_a_damaged_leader_does_not_choose_a_frozen_successor(restarted, frozen):
+    await wait_until_healthy(restarted)
+    node = restarted.nodes[await restarted.leader()]
+    machine = [other for other in restarted.nodes.values() if other is not node][frozen].machine
+    await lose_entries(node, "%/uncached")
+    machine.pause()
+    try:
+        await eventually(lambda: max(peer.seconds_since_contact for peer in node.raft_status.peers) > 1)
+        await node.write("sys/storage/verify")
+        await eventually(lambda: HEALTHY_AGAIN in node.log, problem=lambda: node.log)
+    finally:
+        machine.resume()
+    assert "the leadership was not transferred" not in node.log
+
+
+@pytest.mark.parametrize("is_leader", [False, True])
+async def test_a_node_that_has_lost_a_denial_does_not_authorize_requests_about_itself(cluster, is_leader):
+    a = cluster.nodes["a"]
+    await a.write("sys/policy/all", policy='path "*" { capabilities = ["read", "sudo"] }')
+    await a.write("sys/policy/no-sys", policy='path "sys/*" { capabilities = ["deny"] }')
+    token = (await a.write("auth/token/create", policies=["all", "no-sys"]))["auth"]["client_token"]
+    for name in "abc":
+        await cluster.nodes[name].stop()
+    for name in "abc":
+        await cluster.start(name)
+    leader = await cluster.leader()
+    node = next(node for name, node in cluster.nodes.items() if (name == leader) == is_leader)
+    await lose_entries(node, "%/no-sys")
+
+    async def status():
+        return (await node.request("GET", "sys/config/state/sanitized", token=token))[0]
+
+    with (
+        patch.object(Cluster, "step_down", side_effect=MembershipRefused("the transfer timed out")),
+        patch.object(Damage, "wants_snapshot", False),
+    ):
+        await node.write("sys/storage/verify")
+        await eventually(lambda: "storage damage in" in node.log, problem=lambda: node.log)
+        assert await status() == 503
+        assert (await node.get("sys/seal-status"))[1]["storage_damaged"]
+    assert await status() == 403
+
+
+async def test_the_leader_of_a_cluster_without_a_healthy_node_can_be_inspected(restarted):
+    leader = restarted.nodes[await restarted.leader()]
+    with patch.object(Damage, "wants_snapshot", False):
+        for node in sorted(restarted.nodes.values(), key=lambda node: node is leader):
+            await lose_entries(node, "%/uncached")
+            await node.write("sys/storage/verify")
+            await eventually(lambda node=node: "storage damage in" in node.log)
+    assert (await leader.get("sys/storage/verify"))[0] == 200
+    assert await read(leader, "intact") == "intact"
 
 
 @pytest.mark.parametrize("has_lost_recent_write", [False, True])
