@@ -110,7 +110,7 @@ class Healer:
             if is_waiting():
                 raise Unavailable(
                     "the storage of this node is damaged, so it cannot check permissions until its peers have "
-                    "repaired it; try again"
+                    "repaired it. If this lasts, see the server log. To seal the node, stop its process"
                 )
 
     def on_state_replaced(self) -> None:
