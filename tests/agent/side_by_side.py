@@ -171,9 +171,9 @@ class Run:
         return blocks, self._serves(blocks)
 
     def _decode(self, file):
-        if file.endswith((".yaml", ".json")):
-            return "\n".join(yaml.safe_load(self.read(file)).values())
-        return self.read(file)
+        # Vault's writeToFile truncates its file and then fills it, each time that the template is evaluated.
+        text = self.wait(lambda: self.read(file))
+        return "\n".join(yaml.safe_load(text).values()) if file.endswith((".yaml", ".json")) else text
 
     def _serves(self, blocks):
         """Return whether OpenSSL loads the key, and verifies its certificate with the rendered CAs."""
