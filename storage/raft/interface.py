@@ -74,6 +74,9 @@ class Configuration:
         """Return the member with this ID, or None."""
         return next((server for server in self.servers if server.id == node_id), None)
 
+    def has_voter(self, node_id: str) -> bool:
+        return any(server.voter and server.id == node_id for server in self.servers)
+
     def accepts_disk(self, member: Server, disk_id: str) -> bool:
         """Return whether a node with this disk ID is ``member``."""
         return member.accepts_disk(disk_id) and (member.id, disk_id) not in self.dropped_disks

@@ -61,17 +61,29 @@ class AppendSender:
 
     # Sending
 
-    def has_unsent(self, progress: Progress) -> bool:
+    def has_unsent(self, peer: str, progress: Progress) -> bool:
         """Return whether a probe or entries can be sent now."""
-        is_due = progress.state is FollowerState.PROBE or progress.next_index <= self._log.last_index
+        is_due = progress.state is FollowerState.PROBE or progress.next_index <= self._last_index_for(peer)
         return is_due and not progress.is_paused
+
+    def _last_index_for(self, peer: str) -> int:
+        """Return the last entry to send to ``peer``. Its own removal or demotion is held back until it is committed.
+
+        Otherwise, ``peer`` could be the only node with that entry when the leader fails. It would neither campaign nor
+        vote for a shorter log, and the others might have no quorum without it. The commit does not depend on it.
+        """
+        log, (commit_index, _) = self._log, self._announcement()
+        latest = log.configuration
+        if latest.index > commit_index and log.previous_configuration.has_voter(peer) and not latest.has_voter(peer):
+            return latest.index - 1
+        return log.last_index
 
     def send_entries(self, peer: str, progress: Progress) -> None:
         """Send as many entries as the state allows. If there are none, send a new commit index or read round."""
         self._detect_compaction(progress)
-        while self.has_unsent(progress):
+        while self.has_unsent(peer, progress):
             prev_log_index = progress.next_index - 1
-            entries = self._log.entries_from(progress.next_index, _MAX_APPEND_BYTES)
+            entries = self._log.entries_from(progress.next_index, self._last_index_for(peer), _MAX_APPEND_BYTES)
             self._send_in_order(peer, progress, prev_log_index, entries)
             size_bytes = _REQUEST_OVERHEAD_BYTES + sum(len(entry.command) for entry in entries)
             progress.record_sent(prev_log_index + len(entries), size_bytes)
@@ -84,7 +96,7 @@ class AppendSender:
         progress.heartbeat_at = now + self._timeouts.heartbeat
         if progress.awaits_response:
             self._send(peer, 0, [], leader_commit=0, sent_at=-now)
-        if self.has_unsent(progress):
+        if self.has_unsent(peer, progress):
             self.send_entries(peer, progress)
         elif progress.last_contact >= progress.last_sent_at or not progress.awaits_response:
             # The follower is alive, but a request or its response may have been lost. An empty request behind it finds

@@ -94,8 +94,7 @@ class Election:
     @property
     def is_voter(self) -> bool:
         """Whether the latest configuration lists this node as a voter."""
-        server = self._log.configuration.find(self._node_id)
-        return server is not None and server.voter
+        return self._log.configuration.has_voter(self._node_id)
 
     @property
     def is_sole_voter(self) -> bool:

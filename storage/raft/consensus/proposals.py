@@ -113,9 +113,8 @@ class Proposals:
             proposal.callback(configuration.index, None)
             return False
         proposal.command = commands.encode_configuration(replace(configuration, servers=servers))
-        # The leader syncs this entry before it sends it. Otherwise, after a crash, the node that it removes or demotes
-        # could be the only one that has it. That node could neither become a candidate nor vote for a shorter log, and
-        # the others might have no quorum without it.
+        # The leader syncs this entry before it sends it. It counts the new quorum from now on, and must not return to
+        # the old one after a crash.
         self._log.must_sync_before_sending = True
         return True
 

@@ -284,7 +284,7 @@ class Replication:
         has_missed = (
             was_paused and not progress.is_paused and progress.announced != (self.commit_index, self.read_round)
         )
-        self.needs_broadcast = self.needs_broadcast or has_missed or self._sender.has_unsent(progress)
+        self.needs_broadcast = self.needs_broadcast or has_missed or self._sender.has_unsent(peer, progress)
 
     def on_snapshot_sent(self, peer: str, index: int) -> None:
         """Record that ``peer`` has everything up to ``index`` on disk, and send the later entries in this cycle."""

@@ -96,10 +96,10 @@ class RaftLog:
         base = self.entries[0].index
         return self.entries[first_index - base : last_index + 1 - base]
 
-    def entries_from(self, first_index: int, max_bytes: int) -> list[Entry]:
-        """Return as many entries from ``first_index`` on as fit into ``max_bytes``, but at least one, if any."""
+    def entries_from(self, first_index: int, last_index: int, max_bytes: int) -> list[Entry]:
+        """Return as many of these entries as fit into ``max_bytes``, but at least one, if any."""
         selected: list[Entry] = []
-        for position in range(first_index - self.entries[0].index, len(self.entries)):
+        for position in range(first_index - self.entries[0].index, last_index - self.entries[0].index + 1):
             entry = self.entries[position]
             max_bytes -= len(entry.command) + _ENTRY_OVERHEAD_BYTES
             if max_bytes < 0 and selected:

@@ -14,6 +14,8 @@ from caveau.lab.experiments.language import parse_experiment
 from caveau.lab.simulation.schedules import random_experiment
 from caveau.lab.simulation.world import simulate_run
 
+from .test_statements import measured, simulate
+
 pytestmark = pytest.mark.heavy
 
 ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "60"))
@@ -66,6 +68,21 @@ def test_a_node_is_killed_as_a_call_ends():
 )
 def test_one_of_two_remaining_voters_is_repaired_after_a_power_cut(text, seed):
     assert simulate_run(parse_experiment(text), seed).violations == []
+
+
+@pytest.mark.parametrize("change", ["remove", "demote"])
+@pytest.mark.parametrize(
+    ("nodes", "fault"), [(3, "corrupt-disk"), (3, "lose-disk"), (4, "kill")], ids=["damaged", "emptied", "dead"]
+)
+def test_a_leader_is_replaced_if_it_has_reached_only_the_voter_that_leaves(nodes, fault, change):
+    statements = [
+        f"nodes = {nodes}",
+        *(f"at 0.1s: drop AppendEntries n1 -> n{number}" for number in range(2, nodes)),
+        f"at 0.15s: {change} n{nodes}",
+        f"at 0.3s: {fault} n1",
+        "at 5s: end",
+    ]
+    assert measured(simulate(*statements), "elections") >= 1
 
 
 @pytest.mark.slow

@@ -15,7 +15,7 @@ from caveau.storage.raft.transport.messages import (
     StaleTermResponse,
 )
 
-from .node import Node, make_configuration, of_type
+from .node import Node, append_requests, make_configuration, of_type
 
 MEMBERS = make_configuration("ab", learners="c")
 
@@ -95,6 +95,20 @@ def test_a_node_is_told_of_its_removal_only_after_the_commit(leader):
     assert of_type(NodeRemoved, leader.advance_time(0)) == []
     assert of_type(NodeRemoved, leader.replicate() + leader.advance_time(0)) == [("c", NodeRemoved(3))]
     assert (outcome, leader.state_machine.configuration.servers) == ([3], make_configuration("ab").servers)
+
+
+def entries_for(peer, sent):
+    return [index for _, indexes in append_requests(sent, peer) for index in indexes]
+
+
+@pytest.mark.parametrize(("change", "after_commit"), [(membership.remove, []), (membership.demote, [4, 5])])
+def test_a_voter_does_not_get_the_change_that_ends_its_vote_before_the_commit(leader, change, after_commit):
+    leader.propose()
+    propose_change(leader, change("c", "a"))
+    leader.propose()
+    sent = leader.run_cycle() + leader.advance_time(0.2)
+    assert (entries_for("b", sent), entries_for("c", sent)) == ([3, 4, 5], [3])
+    assert entries_for("c", leader.replicate("b") + leader.advance_time(0.01)) == after_commit
 
 
 def test_a_node_that_missed_its_removal_is_told_when_it_campaigns(leader):
