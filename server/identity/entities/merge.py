@@ -24,7 +24,9 @@ class MergeParams(Params):
         tuple[str, ...], Field("IDs of the entities to merge into to_entity_id. These entities are deleted.")
     ] = ()
     to_entity_id: Annotated[str, Field("ID of the entity to merge into.")] = ""
-    force: Annotated[bool, Field("Accepted for older clients; ignored.", deprecated=True)] = False
+    force: Annotated[
+        bool, Field("Merge even if two entities have a key for the same TOTP method. The target keeps its own key.")
+    ] = False
     conflicting_alias_ids_to_keep: Annotated[
         tuple[str, ...], Field("Which alias to keep if both entities have one on the same mount.")
     ] = ()
@@ -83,7 +85,7 @@ class MergeRoutes(RouteGroup):
                 await self.revoker.revoke(req, Event.ALIAS_REMOVED, entity, {alias.mount_accessor})
                 await identity.former_logins.add(view, alias, mounts.entry(alias.mount_accessor), entity.id, target.id)
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
-        await self.requirements.merge_factors(req, sources, target, drop_ids)
+        await self.requirements.merge_factors(req, sources, target, drop_ids, p.force)
         await self.requirements.save_entity(req, merged, target)
         for source in sources:
             await self.revoker.revoke_for_merged_entity(req, source)

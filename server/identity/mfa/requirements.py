@@ -17,7 +17,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
-from ....common.errors import DamagedEntry, existing
+from ....common.errors import DamagedEntry, InvalidRequest, existing
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import MountEntry
@@ -128,10 +128,10 @@ class Requirements:
         return frozenset([*await self._mfa.method_ids(req), *passkeys])
 
     async def merge_factors(
-        self, req: CoreRequest, sources: Iterable[Entity], target: Entity, dropped_aliases: Collection[str]
+        self, req: CoreRequest, sources: Iterable[Entity], target: Entity, dropped_aliases: Collection[str], force: bool
     ) -> None:
-        """Move the factors of entities that are about to be merged. The target keeps the TOTP keys that it has. Raises
-        PermissionDenied like ``save_entity``."""
+        """Move the factors of entities that are about to be merged. If two have a key for the same TOTP method, raises
+        InvalidRequest, or keeps the first with ``force``. Raises PermissionDenied like ``save_entity``."""
         identity, view = self._identity, self._identity.view(req)
         receiving = await self._identity.profile_of(req, target.id)
         joining = [await self._identity.profile_of(req, source.id) for source in sources]
@@ -146,7 +146,14 @@ class Requirements:
 
         for source in joining:
             taken = await identity.mfa.keys_of(view, target.id)
-            keys = {id_: key for id_, key in (await identity.mfa.keys_of(view, source.id)).items() if id_ not in taken}
+            offered = await identity.mfa.keys_of(view, source.id)
+            if not force and (conflicts := taken.keys() & offered.keys()):
+                raise InvalidRequest(
+                    f'conflicting MFA config ID "{min(conflicts)}" in entity ID "{source.id}": another entity of this '
+                    "merge also has a key for that TOTP method. Set force=true to keep only the key and recovery codes "
+                    "of the target, or of the first source if the target has none"
+                )
+            keys = {id_: key for id_, key in offered.items() if id_ not in taken}
             passkeys = await identity.passkeys.of(view, source.id)
             await remove_factors(self._identity, req, source.id)
             await change_factors(self._identity, req, target.id, as_administrator, keys=keys, add_passkeys=passkeys)

@@ -155,3 +155,32 @@ async def test_a_key_moves_on_merge_and_is_deleted_with_its_entity(server):
     assert (await server.log_in(f"phone:{server.code(app)}")).auth["entity_id"] == other
     await server.call("delete", f"identity/entity/id/{other}")
     assert await server.tenant.store.list(server.tenant.identity.mfa.secrets(server.method).path) == []
+
+
+async def entity_without_alias(server):
+    return (await server.call("update", "identity/entity", {})).data["id"]
+
+
+@pytest.mark.parametrize("holders", [(0, 1), (0, 2), (1, 2)], ids=str)
+async def test_a_merge_deletes_a_key_only_with_force(server, holders):
+    target, *sources = entities = [await entity_without_alias(server) for _ in range(3)]
+    for holder in holders:
+        await server.call("update", ADMIN, {"method_id": server.method, "entity_id": entities[holder]})
+
+    async def keys():
+        return [await server.tenant.identity.mfa.keys_of(server.tenant.store, entity) for entity in entities]
+
+    before, merge = await keys(), {"to_entity_id": target, "from_entity_ids": sources}
+    with pytest.raises(InvalidRequest, match=f'conflicting MFA config ID "{server.method}".*{entities[holders[1]]}'):
+        await server.call("update", "identity/entity/merge", merge)
+    assert await keys() == before
+    await server.call("update", "identity/entity/merge", merge | {"force": True})
+    assert await keys() == [before[holders[0]], {}, {}]
+
+
+async def test_a_merge_combines_the_keys_for_different_methods(server):
+    bob, tablet = await entity_without_alias(server), await server.totp("tablet")
+    for method, entity in ((server.method, server.ann), (tablet, bob)):
+        await server.call("update", ADMIN, {"method_id": method, "entity_id": entity})
+    await server.call("update", "identity/entity/merge", {"to_entity_id": server.ann, "from_entity_ids": [bob]})
+    assert set(await server.tenant.identity.mfa.keys_of(server.tenant.store, server.ann)) == {server.method, tablet}
