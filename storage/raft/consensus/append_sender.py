@@ -67,7 +67,7 @@ class AppendSender:
         return is_due and not progress.is_paused
 
     def _last_index_for(self, peer: str) -> int:
-        """Return the last entry to send to ``peer``. Its own removal or demotion is held back until it is committed.
+        """Return the last entry to send to ``peer``. It never gets its own removal or demotion before the commit.
 
         Otherwise, ``peer`` could be the only node with that entry when the leader fails. It would neither campaign nor
         vote for a shorter log, and the others might have no quorum without it. The commit does not depend on it.
