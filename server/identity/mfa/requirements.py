@@ -12,7 +12,7 @@ changes edit. If such an enforcement covers a user before or after a change, eve
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
@@ -22,7 +22,15 @@ from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import MountEntry
 from ..accounts import Accounts, Login
-from ..store.mfa_records import PASSKEY_METHOD_ID, DuoSettings, Enforcement, OktaSettings, PingIdSettings, TotpSettings
+from ..store.mfa_records import (
+    PASSKEY_METHOD_ID,
+    DuoSettings,
+    Enforcement,
+    OktaSettings,
+    PingIdSettings,
+    Secret,
+    TotpSettings,
+)
 from ..store.records import EXTERNAL, Alias, Entity, Group, Profile, new_id
 from ..store.store import IdentityStore
 from .changes import Change, as_administrator, change_factors, missing_permission, remove_factors
@@ -79,6 +87,11 @@ def regrouped(
         parents = groups.keys() & groups[id_].parents
         kept += [parent for parent in parents if parent not in kept and (id_, parent) not in cut]
     return Profile.of(entity, {id_: groups[id_] for id_ in kept}, direct)
+
+
+def _usable(keys: Mapping[str, Secret]) -> set[str]:
+    """Return the IDs of the methods for which the user can enter a code, from an app or for recovery."""
+    return {id_ for id_, key in keys.items() if key.recovery_hashes or not key.passkey_only}
 
 
 @dataclass
@@ -145,13 +158,13 @@ class Requirements:
             await as_administrator(req, Change(source.id, removed=removed))
 
         for source in joining:
-            taken = await identity.mfa.keys_of(view, target.id)
+            taken = _usable(await identity.mfa.keys_of(view, target.id))
             offered = await identity.mfa.keys_of(view, source.id)
-            if not force and (conflicts := taken.keys() & offered.keys()):
+            if not force and (conflicts := taken & _usable(offered)):
                 raise InvalidRequest(
                     f'conflicting MFA config ID "{min(conflicts)}" in entity ID "{source.id}": another entity of this '
-                    "merge also has a key for that TOTP method. Set force=true to keep only the key and recovery codes "
-                    "of the target, or of the first source if the target has none"
+                    "merge also has a key or recovery codes for that TOTP method. Set force=true to keep only those of "
+                    "the target, or of the first source if the target has none"
                 )
             keys = {id_: key for id_, key in offered.items() if id_ not in taken}
             passkeys = await identity.passkeys.of(view, source.id)

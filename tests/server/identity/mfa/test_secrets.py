@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp, parse_url
@@ -184,3 +186,30 @@ async def test_a_merge_combines_the_keys_for_different_methods(server):
         await server.call("update", ADMIN, {"method_id": method, "entity_id": entity})
     await server.call("update", "identity/entity/merge", {"to_entity_id": server.ann, "from_entity_ids": [bob]})
     assert set(await server.tenant.identity.mfa.keys_of(server.tenant.store, server.ann)) == {server.method, tablet}
+
+
+@pytest.mark.parametrize("source_has", ["passkey", "recovery codes", "app"])
+@pytest.mark.parametrize("target_has", ["passkey", "recovery codes", "app"])
+async def test_the_hidden_key_of_a_passkey_user_does_not_count_in_a_merge(server, target_has, source_has):
+    mfa, store = server.tenant.identity.mfa, server.tenant.store
+
+    async def entity_with(factor):
+        entity = await entity_without_alias(server)
+        await server.call("update", ADMIN, {"method_id": server.method, "entity_id": entity})
+        key = await mfa.key(store, server.method, entity)
+        key = replace(key, passkey_only=factor != "app", recovery_hashes=("hash",) * (factor == "recovery codes"))
+
+        async def save(txn):
+            mfa.secrets(server.method).put(txn, entity, key)
+
+        await store.run(save)
+        return entity, key
+
+    (target, target_key), (source, source_key) = await entity_with(target_has), await entity_with(source_has)
+    merge = {"to_entity_id": target, "from_entity_ids": [source]}
+    if "passkey" not in (target_has, source_has):
+        with pytest.raises(InvalidRequest, match="conflicting MFA config ID"):
+            await server.call("update", "identity/entity/merge", merge)
+        merge["force"] = True
+    await server.call("update", "identity/entity/merge", merge)
+    assert await mfa.key(store, server.method, target) == (source_key if target_has == "passkey" else target_key)
