@@ -25,7 +25,8 @@ class MergeParams(Params):
     ] = ()
     to_entity_id: Annotated[str, Field("ID of the entity to merge into.")] = ""
     force: Annotated[
-        bool, Field("Merge even if two entities have a key for the same TOTP method. The target keeps its own key.")
+        bool,
+        Field("Merge even if two entities have a key or recovery codes for one TOTP method. The target keeps its own."),
     ] = False
     conflicting_alias_ids_to_keep: Annotated[
         tuple[str, ...], Field("Which alias to keep if both entities have one on the same mount.")

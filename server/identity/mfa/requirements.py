@@ -160,6 +160,8 @@ class Requirements:
         for source in joining:
             taken = _usable(await identity.mfa.keys_of(view, target.id))
             offered = await identity.mfa.keys_of(view, source.id)
+            passkeys = await identity.passkeys.of(view, source.id)
+            await remove_factors(self._identity, req, source.id)
             if not force and (conflicts := taken & _usable(offered)):
                 raise InvalidRequest(
                     f'conflicting MFA config ID "{min(conflicts)}" in entity ID "{source.id}": another entity of this '
@@ -167,8 +169,6 @@ class Requirements:
                     "the target, or of the first source if the target has none"
                 )
             keys = {id_: key for id_, key in offered.items() if id_ not in taken}
-            passkeys = await identity.passkeys.of(view, source.id)
-            await remove_factors(self._identity, req, source.id)
             await change_factors(self._identity, req, target.id, as_administrator, keys=keys, add_passkeys=passkeys)
 
     async def _weakened_by_merge(self, req: CoreRequest, before: Profile, after: Profile) -> frozenset[str]:

@@ -180,6 +180,16 @@ async def test_a_merge_deletes_a_key_only_with_force(server, holders):
     assert await keys() == [before[holders[0]], {}, {}]
 
 
+async def test_a_caller_who_may_not_move_keys_does_not_learn_of_a_conflict(server):
+    target, source = entities = [await entity_without_alias(server) for _ in range(2)]
+    for entity in entities:
+        await server.call("update", ADMIN, {"method_id": server.method, "entity_id": entity})
+    await server.policy("merger", 'path "identity/entity/merge" { capabilities = ["update"] }')
+    merge = {"to_entity_id": target, "from_entity_ids": [source]}
+    with pytest.raises(PermissionDenied, match=DESTROY):
+        await server.call("update", "identity/entity/merge", merge, await server.token(["merger"]))
+
+
 async def test_a_merge_combines_the_keys_for_different_methods(server):
     bob, tablet = await entity_without_alias(server), await server.totp("tablet")
     for method, entity in ((server.method, server.ann), (tablet, bob)):
