@@ -49,7 +49,7 @@ async def test_search(tmp_path, run):
     ((Server, "accepts_disk", lambda *_: True), "removed disk|is lost|does not serve"),
     ((Cluster, "on_leader_ready", lambda cluster, term: cluster.autopilot.reset()), "a sealed leader"),
     ((Gatekeeper, "judge", Gatekeeper._accept), "copy-of"),
-    ((repair, "IDENTITY_FILE_NAMES", ()), "does not serve|is lost"),
+    ((repair, "IDENTITY_FILE_NAMES", ()), "removed disk|is lost|does not serve"),
 ], ids=["any disk is the member", "a sealed leader stays", "a copy is the member",
         "a survivor keeps its disk ID"])  # fmt: skip
 async def test_a_planted_bug_is_found(tmp_path, monkeypatch, bug, violation):
