@@ -56,3 +56,11 @@ TRUSTED = {path for path in files(DECLARATION["boundary"]["trusted"]) if not pat
 _ALSO_COVERED = _target(DECLARATION["coverage"])
 COVERED = KERNEL.difference(files(DECLARATION["coverage"]["pending"])).union(_ALSO_COVERED.modules)
 MEASURED_TESTS = {test for target in (*PARTS, _ALSO_COVERED) for test in target.tests}
+
+
+def counts_for_coverage(test: Any) -> bool:
+    """Return whether a pytest item counts for the kernel's branch coverage."""
+    if test.get_closest_marker("slow") or test.get_closest_marker("long"):
+        return False
+    is_random = getattr(getattr(test, "obj", None), "is_hypothesis_test", False)
+    return not is_random and test.nodeid.partition("::")[0] in MEASURED_TESTS

@@ -17,20 +17,11 @@ from pathlib import Path
 from threading import RLock
 
 import pytest
-from caveau.tests.kernel.declaration import COVERED, MEASURED_TESTS, ROOT, module_name
+from caveau.tests.kernel.declaration import COVERED, MEASURED_TESTS, ROOT, counts_for_coverage, module_name
 from coverage import Coverage
 
 _PATHS = frozenset(ROOT / path for path in MEASURED_TESTS)
 _MODULES = sorted(map(module_name, COVERED))
-
-_coverage: Coverage | None = None
-
-
-def _is_measured(item: pytest.Item) -> bool:
-    if item.get_closest_marker("slow") or item.get_closest_marker("long"):
-        return False
-    is_random = getattr(getattr(item, "obj", None), "is_hypothesis_test", False)
-    return not is_random and item.path in _PATHS
 
 
 def _new_coverage(*, data_suffix: bool | None = True) -> Coverage:
@@ -55,40 +46,62 @@ def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if config.getoption("only_measured"):
-        items[:] = filter(_is_measured, items)
+        items[:] = filter(counts_for_coverage, items)
 
 
-@pytest.hookimpl(wrapper=True)
-def pytest_runtest_protocol(item: pytest.Item, nextitem: object) -> Iterator[None]:
-    """Trace a test that counts. Each worker process writes its own data file."""
-    global _coverage
-    try:
-        if not _is_measured(item):
-            return (yield)
-        if _coverage is None:
-            _coverage = _new_coverage()
+class _Tracer:
+    """Measures while it is on. Each worker process has one, and writes its own data file.
+
+    ``Coverage.start`` would tokenize the kernel again each time, which takes ten times as long as a typical test.
+    """
+
+    def __init__(self) -> None:
+        self._coverage: Coverage | None = None
+        self.is_on = False
+
+    def switch(self, *, on: bool) -> None:
+        if on and self._coverage is None:
+            self._coverage = _new_coverage()
+            self._coverage.start()
             # The tracers of all threads share a Lock, and blockbuster fails a test whose event loop has to wait for it.
-            with _coverage.collect():
-                _coverage._collector.data_lock = RLock()
+            self._coverage._collector.data_lock = RLock()
+        elif on and not self.is_on:
+            self._coverage._collector.resume()
+        elif self.is_on and not on:
+            self._coverage._collector.pause()
+        self.is_on = on
+
+    def save(self) -> None:
+        if self._coverage is not None:
+            self._coverage.stop()
+            self._coverage.save()
+
+
+_tracer = _Tracer()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_protocol(item: pytest.Item) -> None:
+    if counts := counts_for_coverage(item):
         for clear in _cache_clearers():
             clear()
-        with _coverage.collect():
-            return (yield)
-    finally:
-        if _coverage is not None and getattr(nextitem, "path", None) != item.path:
-            _coverage.save()
+    _tracer.switch(on=counts)
 
 
 @pytest.hookimpl(wrapper=True)
 def pytest_fixture_setup(fixturedef: pytest.FixtureDef) -> Iterator[object]:
     """Do not trace a shared fixture, since a test that does not count might have been the first to need it."""
-    if fixturedef.scope == "function" or _coverage is None or Coverage.current() is not _coverage:
+    if fixturedef.scope == "function" or not _tracer.is_on:
         return (yield)
-    _coverage.stop()
+    _tracer.switch(on=False)
     try:
         return (yield)
     finally:
-        _coverage.start()
+        _tracer.switch(on=True)
+
+
+def pytest_sessionfinish() -> None:
+    _tracer.save()
 
 
 def main() -> int:
