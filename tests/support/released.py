@@ -27,6 +27,7 @@ RELEASES = {
     "13218764": "132187646a58e0ed49c003aba4f166205a5d562f",
     "6c2fd7e3": "6c2fd7e309ad17b586c26078cb505e72488e8a13",
     "09e13a80": "09e13a80832f7b69055d0f12be240621f1b328ba",
+    "981a1fbcb": "981a1fbcb415638f7e01e1ba7a47b7e1977fa85f",
 }
 """The commits of all releases, oldest first. Add each new release here."""
 OLDEST, *_, NEWEST = RELEASES

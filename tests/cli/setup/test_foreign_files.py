@@ -2,6 +2,7 @@
 
 import shutil
 import sys
+from itertools import takewhile
 from pathlib import Path
 
 import pytest
@@ -12,8 +13,6 @@ from caveau.cli.setup.site import Site
 from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.cli.setup.test_setup import CAVEAU
 from caveau.tests.support import released
-
-pytestmark = pytest.mark.heavy
 
 
 @pytest.mark.parametrize("clean_up", [installation.remove_old_copies, installation.remove])
@@ -99,7 +98,10 @@ def test_a_restore_reports_a_loop_of_links(site, tmp_path):
         pass
 
 
-@pytest.mark.parametrize("release", [released.parameter(name) for name in released.RELEASES if name != released.V0_10])
+BEFORE_0_10 = takewhile(released.V0_10.__ne__, released.RELEASES)  # Later units are recognized by their record.
+
+
+@pytest.mark.parametrize("release", [released.parameter(name) for name in BEFORE_0_10])
 def test_the_unit_of_an_earlier_release_is_replaced_without_a_copy(release, site, tmp_path):
     unit = shutil.copy(released.installed(release) / "caveau/systemd/caveau.service", tmp_path)
     own_files.write(site, Path(unit), b"new")
