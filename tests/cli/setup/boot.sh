@@ -32,6 +32,11 @@ if [ ! -e "$root$clone/pyproject.toml" ]; then
     mount -t overlay overlay -o "lowerdir=$clone,upperdir=$changes/clone-upper,workdir=$changes/clone-work" "$root$clone"
 fi
 
+if [ -e "$changes/venv" ]; then # see wheel.py
+    mkdir -p "$root/opt/caveau-venv" "$changes/venv-upper" "$changes/venv-work"
+    mount -t overlay overlay -o "lowerdir=$changes/venv,upperdir=$changes/venv-upper,workdir=$changes/venv-work" "$root/opt/caveau-venv"
+fi
+
 # The network is isolated.
 ip link set lo up
 ip link add lan type veth peer name outside

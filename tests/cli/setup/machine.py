@@ -13,19 +13,26 @@ from typing import Self
 from caveau.tests.support.tools import require, require_namespaces
 from caveau.tests.support.waiting import until
 
+from . import wheel
+
 BOOT = Path(__file__).with_name("boot.sh")
 _REMOVED_AT_BOOT = ("/etc/systemd/system", "/etc/caveau", "/var/lib/caveau")
 TIMEOUT_SECONDS = 580  # slightly below the test timeout, so that the error names the hanging command
 
 
 class Machine:
-    """A test machine, used as a context manager. Its disk is kept in ``directory``, so that it can boot again."""
+    """A test machine, used as a context manager. Its disk is kept in ``directory``, so that it can boot again.
 
-    def __init__(self, directory: Path) -> None:
+    With ``has_wheel``, Caveau is installed as ``wheel.CAVEAU``.
+    """
+
+    def __init__(self, directory: Path, *, has_wheel: bool = False) -> None:
         require_namespaces()
         require("systemctl", "useradd")
         self._directory = directory
         directory.mkdir()
+        if has_wheel:
+            (directory / "venv").symlink_to(wheel.environment())
         mounts = [line.split() for line in Path("/proc/self/mounts").read_text().splitlines()]
         unified = next(mount[1] for mount in mounts if mount[2] == "cgroup2")
         self._group = Path(unified, f"caveau-{os.getpid()}-{directory.name}")

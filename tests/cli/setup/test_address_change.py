@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 from caveau.tests.cli.setup.machine import Machine
-from caveau.tests.cli.setup.test_setup import CAVEAU, PROCESS
+from caveau.tests.cli.setup.test_service import PROCESS
+from caveau.tests.cli.setup.wheel import CAVEAU
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer, served_certificate
 from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.peers import free_port
@@ -109,7 +110,7 @@ def test_the_system_service_follows_renewals_of_files_that_only_root_can_read(tm
     def serves(pair):
         return pair.cert.read_text() in machine.run("openssl", "s_client", "-connect", "127.0.0.1:8200", check=False)
 
-    with Machine(tmp_path / "certificates") as machine:
+    with Machine(tmp_path / "certificates", has_wheel=True) as machine:
         install(first.cert, first.key)
         files = f"-tls-cert-file={live}/fullchain.pem", f"-tls-key-file={live}/privkey.pem"
         machine.run(CAVEAU, "setup", "-yes", f"-name={HOST_NAME}", *files)

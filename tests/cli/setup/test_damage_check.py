@@ -16,8 +16,6 @@ from caveau.tests.server.repair.stopped.conftest import record_history
 from caveau.tests.storage.full_disk import file_size_limit
 from caveau.tests.storage.repair.stores import contents, overwrite
 
-pytestmark = pytest.mark.heavy
-
 
 class RecordingService:
     running = True

@@ -9,8 +9,6 @@ from caveau.cli.setup.local_server import PinnedClient
 from caveau.cli.transport import TLS, parse_address
 from caveau.testing import Server
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(scope="module")
 def running():

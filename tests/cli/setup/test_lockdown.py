@@ -13,7 +13,7 @@ from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import until
 
 home = test_recovery.home
-pytestmark = [pytest.mark.heavy, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 
 def test_a_killed_lockdown_is_resumed_and_its_snapshot_restores_with_the_new_key(home):

@@ -6,14 +6,15 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from caveau.cli.client import APIError, Client
 from caveau.tests.cli.setup.machine import Machine
-from caveau.tests.cli.setup.test_setup import CAVEAU, LOG_IN, parse_credentials
+from caveau.tests.cli.setup.test_setup import LOG_IN, parse_credentials
+from caveau.tests.cli.setup.wheel import CAVEAU
 from caveau.tests.clients.home_network import HomeServer, served_certificate
 from caveau.tests.support import released
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import until
 from cryptography import x509
 
-pytestmark = [pytest.mark.heavy, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 
 def constraints(pem):
@@ -144,7 +145,7 @@ def test_a_server_of_the_last_release_gets_a_new_ca_even_if_its_mount_is_gone(tm
 def test_the_system_service_gets_a_new_ca_and_a_new_configuration_and_its_host_follows(tmp_path):
     join = "caveau machine new-code -revoke -field=join_code nas | caveau machine join -force"
     verify = "openssl verify -CAfile /etc/caveau/ca.pem /srv/tls/tls.crt"
-    with Machine(tmp_path / "service") as machine:
+    with Machine(tmp_path / "service", has_wheel=True) as machine:
 
         def run(script):
             return machine.run("sh", "-lec", script, PASSWORD=password)

@@ -6,7 +6,7 @@ from caveau.cli.setup.site import Site, load_config
 from caveau.tests.clients.home_network import HomeServer
 from caveau.tests.support.peers import free_port
 
-pytestmark = [pytest.mark.heavy, pytest.mark.long]
+pytestmark = pytest.mark.long
 
 
 def site_of(server):

@@ -7,8 +7,6 @@ from pathlib import Path
 import pytest
 from caveau.tests.cli.setup.test_recovery import Home
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def installed(tmp_path):

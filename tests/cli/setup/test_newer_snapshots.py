@@ -6,8 +6,6 @@ import pytest
 from caveau.cli.setup.newer_snapshots import describe_newer
 from caveau.tests.server.snapshots.snapshotting import on_disk, put, save
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize("seconds", [3600, -400 * 86400], ids=["right clock", "corrected clock"])
 async def test_the_plan_names_a_newer_snapshot_of_the_same_server(tmp_path, seconds):

@@ -13,8 +13,6 @@ from caveau.cli.setup.endpoint import Endpoint
 from caveau.cli.setup.site import Site, load_config
 from caveau.tests.support.peers import clean_environment
 
-pytestmark = pytest.mark.heavy
-
 
 class Monitor(BaseHTTPRequestHandler):
     def do_GET(self):

@@ -1,8 +1,7 @@
-"""``caveau setup``, as a first-time user runs it on a new machine."""
+"""``caveau setup``, as a first-time user runs it on a new machine without systemd."""
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import socket
@@ -15,15 +14,9 @@ import pytest
 from caveau.cli.errors import CommandError
 from caveau.cli.setup import plan
 from caveau.cli.setup.site import Site
-from caveau.framework.totp import Totp
-from caveau.tests.cli.setup.machine import Machine
 from caveau.tests.clients.home_network import HOST_NAME, HomeServer
-from caveau.tests.docs.page import matches
 from caveau.tests.support.peers import free_port
 from caveau.tests.support.tools import require_namespaces
-from caveau.tests.support.waiting import until
-
-pytestmark = pytest.mark.heavy
 
 CAVEAU = Path(sys.executable).with_name("caveau")
 LOG_IN = 'printf %s "$PASSWORD" | caveau login -no-print -method=userpass username=admin password=-'
@@ -34,215 +27,12 @@ def parse_credentials(text: str) -> dict[str, str]:
     return dict(re.findall(r"^(Address|User|Password|Recovery key|Unseal key) +(\S.*)$", text, re.M))
 
 
-# As a service, on machines with systemd
-
-READ = "until caveau kv get -mount=secret -field=a wifi 2>/dev/null; do sleep 0.2; done"
-PROCESS = "systemctl", "show", "--property=MainPID", "--value", "caveau"
-
-
-@pytest.fixture(scope="module")
-def machine(tmp_path_factory):
-    """A machine on which a user has run the setup, logged in, and written a secret."""
-    with Machine(tmp_path_factory.mktemp("machines") / "home") as booted:
-        # as on hardened machines
-        booted.setup_output = booted.run("sh", "-c", f"umask 077 && {CAVEAU} setup -yes")
-        booted.kept = parse_credentials(booted.setup_output)
-        write = f"{LOG_IN} && caveau kv put -mount=secret wifi a=hunter2"
-        booted.run("sh", "-lc", write, PASSWORD=booted.kept["Password"])
-        yield booted
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_the_guide_shows_what_the_setup_prints(machine):
-    page = (Path(__file__).parents[3] / "docs/home.md").read_text()
-    shown = page.partition("```text\n")[2].partition("```")[0].splitlines()
-    assert shown
-    assert matches(shown, machine.setup_output.replace("192.0.2.5", "192.168.1.5")), machine.setup_output
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
-    assert machine.kept["Address"] == "https://192.0.2.5:8200/ui/"
-    machine.cut_power()
-    machine.boot()
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-
-    before = machine.run(*PROCESS)
-    machine.run("kill", "-KILL", before.strip())
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-    assert machine.run(*PROCESS) != before
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_second_setup_changes_nothing(machine):
-    before = machine.run(*PROCESS)
-    output = machine.run(CAVEAU, "setup", "-yes")
-    assert (parse_credentials(output), "which is already running" in output) == ({}, True)
-    assert machine.run(*PROCESS) == before
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_the_administrator_may_choose_the_name_that_applications_learn(machine):
-    assert (
-        machine.run(
-            "sh", "-lc", "caveau read -field=name identity/entity/id/$(caveau token lookup -field=entity_id)"
-        ).strip()
-        == "admin"
-    )
-    rename = "caveau write identity/entity/id/$(caveau token lookup -field=entity_id) name=sam"
-    assert "Success" in machine.run("sh", "-lc", rename)
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_the_running_service_gets_a_new_name(machine):
-    machine.run(CAVEAU, "setup", "-yes", "-new-name=caveau.home.arpa")
-    issuer = "caveau read -tls-server-name=caveau.home.arpa -format=raw identity/oidc/.well-known/openid-configuration"
-    assert "https://caveau.home.arpa:8200/" in machine.run("sh", "-lc", issuer)
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_forgotten_password_is_replaced(machine):
-    guess = "caveau login -no-store -method=userpass username=admin password"
-    machine.run("sh", "-lc", f"for n in 1 2 3 4 5; do {guess}=$n; done; true")  # until the lockout
-    credentials = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))
-    assert credentials["Password"] != machine.kept["Password"]
-    assert credentials["Unseal key"] == machine.kept["Unseal key"]
-    machine.kept["Password"] = credentials["Password"]
-    machine.run("sh", "-lc", LOG_IN, PASSWORD=credentials["Password"])
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_an_administrator_who_has_lost_password_and_phone_gets_back_in(machine):
-    key = machine.run("sh", "-lc", "caveau write -f -field=key identity/mfa/self/generate").strip()
-    code = Totp(key).code(Totp(key).counter(time.time()))
-    machine.run("sh", "-lc", f"caveau write identity/mfa/self/enable key={key} code={code}")
-    assert "is on" in machine.run("sh", "-lc", "caveau mfa status")
-    old_session = machine.run("sh", "-lc", "caveau print token").strip()
-
-    machine.kept["Password"] = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
-    machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
-    assert "is off" in machine.run("sh", "-lc", "caveau mfa status")
-    assert "403" in machine.run("sh", "-lc", "VAULT_TOKEN=$OLD caveau token lookup 2>&1; true", OLD=old_session)
-    accessors = machine.run("sh", "-lc", "caveau list -format=json auth/token/accessors")
-    assert len(json.loads(accessors)) == 1, "the temporary root token is revoked"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_setup_restores_a_deleted_admin_policy(machine):
-    machine.run("sh", "-lc", "caveau policy delete admin")
-    machine.kept["Password"] = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
-    machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_disabled_administrator_gets_back_in(machine):
-    machine.run("sh", "-lc", "caveau write identity/entity/id/$(caveau token lookup -field=entity_id) disabled=true")
-    machine.kept["Password"] = parse_credentials(machine.run(CAVEAU, "setup", "-yes", "-new-password"))["Password"]
-    machine.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_lost_key_file_is_replaced_with_what_the_owner_has_kept(machine):
-    machine.run("rm", "/etc/caveau/unseal.key")
-    machine.run("systemctl", "stop", "caveau")
-    machine.run(CAVEAU, "setup", "-yes", text=machine.kept["Unseal key"])
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-    machine.run("chown", "root:root", "/etc/caveau/unseal.key")  # as if root had restored a copy
-    machine.run("systemctl", "stop", "caveau")
-    machine.run(CAVEAU, "setup", "-yes")
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_missing_python_is_explained_and_ends_the_restarts(machine):
-    remedy = f"and then run: sudo {CAVEAU} setup"
-    machine.run("sh", "-c", "cd /usr/local/lib/caveau/*/bin && mv python away")
-    machine.run("systemctl", "restart", "caveau", check=False)
-    assert remedy in machine.run("sh", "-c", "caveau status 2>&1", check=False)
-    until(lambda: remedy in machine.run("journalctl", "--identifier=caveau"))
-    assert machine.run("systemctl", "is-active", "caveau", check=False) == "failed\n"
-    machine.run("sh", "-c", "cd /usr/local/lib/caveau/*/bin && mv away python && systemctl start caveau")
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_the_installed_command_keeps_its_name_and_its_environment(machine):
-    assert "/usr/local/bin/vault runs" in machine.run("sh", "-c", "rm -f /usr/local/bin/vault; caveau link-vault")
-    assert machine.run("sh", "-lc", "env db.url=x vault run -secret=secret/wifi -- printenv db.url") == "x\n"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_damaged_copy_is_replaced(machine):
-    library = "/usr/local/lib/caveau/*/lib/*/site-packages/cryptography/hazmat/bindings/_rust.abi3.so"
-    machine.run("sh", "-c", f"systemctl stop caveau && truncate -s 1M {library}; systemctl start caveau", check=False)
-    until(lambda: "program files may be damaged" in machine.run("journalctl"))
-    assert "is damaged. Replacing it" in machine.run(CAVEAU, "setup", "-yes")
-    assert machine.run("sh", "-lc", READ) == "hunter2"
-    assert len(machine.run("ls", "/usr/local/lib/caveau").split()) == 1
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_a_new_machine_is_restored_from_a_snapshot(machine, tmp_path):
-    """Only the snapshot and the credentials that the owner saved remain of the lost machine."""
-    machine.run("sh", "-lc", "caveau operator raft snapshot save /root/saved.snap")
-    new = Machine(tmp_path / "new")
-    new.link_from(machine, "root/saved.snap")
-    new.link_from(machine, "usr/local/lib/caveau")  # to save the time for copying it
-    new.link_from(machine, "etc/caveau/caveau.hcl")  # as from a backup
-    with new:
-        restore = CAVEAU, "setup", "-yes", "-restore=/root/saved.snap"
-        new.run(*restore, text="0" * 64, check=False)  # a wrong key must not be stored
-        output = new.run(*restore, text=machine.kept["Unseal key"])
-        assert parse_credentials(output) == {}
-        assert "Notifications are off" in output
-        new.run("sh", "-lc", LOG_IN, PASSWORD=machine.kept["Password"])
-        assert new.run("sh", "-lc", READ) == "hunter2"
-        new.run("systemctl", "restart", "caveau")
-        assert new.run("sh", "-lc", READ) == "hunter2"
-
-
-@pytest.mark.peer
-@pytest.mark.slow
-def test_undo_keeps_the_data_unless_delete_data_is_set(machine):
-    """This must be the last test that uses this machine."""
-    machine.run("/usr/local/bin/caveau", "setup", "-undo", "-yes")
-    assert machine.run("systemctl", "is-active", "caveau", check=False) == "inactive\n"
-    assert machine.created("*caveau*") >= {"/etc/caveau", "/etc/caveau/caveau.hcl", "/var/lib/caveau"}
-    machine.run("test", "-s", "/etc/caveau/unseal.key", "-a", "-s", "/var/lib/caveau/data/node-id")
-
-    machine.run(CAVEAU, "setup", "-undo", "-delete-data", "-yes")
-    prefixes = ("/etc/", "/opt/", "/usr/local/", "/var/lib/", "/var/log/", "/home/")
-    remaining = [path for path in machine.created("*caveau*") if path.startswith(prefixes)]
-    # there, Python caches compiled modules
-    assert [path for path in remaining if not path.startswith(sys.prefix)] == []
-    assert machine.run("id", "caveau", check=False) == ""
-
-
 def test_a_python_in_a_home_directory_is_rejected_before_anything_is_written(monkeypatch, tmp_path):
     """pyenv and uv install Python there. The service cannot run it, even if Caveau is installed elsewhere."""
     monkeypatch.setattr(sys, "base_prefix", "/root/.pyenv/versions/3.13.1")
     site = Site(tmp_path, tmp_path, system=True, names=(), port=free_port())
     with pytest.raises(CommandError, match="with a Python that is in /usr or /opt"):
         plan.check_preconditions(site)
-
-
-# Started manually, on machines without systemd
 
 
 @pytest.fixture
@@ -267,7 +57,6 @@ INTERRUPT_POINTS = (".config/caveau/unseal.key", ".config/caveau/caveau.hcl", ".
 
 
 @pytest.mark.slow
-@pytest.mark.end_to_end
 def test_an_interrupted_setup_resumes(manual_setup, home):
     credentials: dict[str, str] = {}
     for moment in (*INTERRUPT_POINTS, "Recovery key"):

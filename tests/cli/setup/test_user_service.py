@@ -9,7 +9,8 @@ from pathlib import Path
 import caveau
 import pytest
 from caveau.tests.cli.setup.machine import Machine
-from caveau.tests.cli.setup.test_setup import CAVEAU, READ, parse_credentials
+from caveau.tests.cli.setup.test_service import READ
+from caveau.tests.cli.setup.test_setup import CAVEAU, parse_credentials
 from caveau.tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
@@ -36,10 +37,10 @@ class Home(Machine):
         return self.run("sh", "-c", READ, HOME="/home/ann", PATH=path, **self.settings)
 
 
-@pytest.fixture(scope="module")
-def machine(tmp_path_factory):
+@pytest.fixture
+def machine(tmp_path):
     """A machine on which ann has run the setup, logged in, and written a secret."""
-    with Home(tmp_path_factory.mktemp("machines") / "home") as booted:
+    with Home(tmp_path / "user-service") as booted:
         booted.run("useradd", "--create-home", "--shell", "/bin/sh", "ann")
         booted.run("chmod", "a+x", *CAVEAU.parents, *Path(sys.executable).resolve().parents)  # if this is root's home
         booted.run("install", "-D", "/dev/stdin", "/etc/systemd/user/caveau.service.d/soon.conf", text=FAST_RESTART)
@@ -52,7 +53,14 @@ def machine(tmp_path_factory):
 
 
 @pytest.mark.slow
-def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
+def test_a_users_service_from_the_setup_to_undo(machine):
+    check_that_the_server_returns_after_a_power_failure_and_a_crash(machine)
+    check_that_a_second_setup_changes_nothing_before_an_upgrade(machine)
+    check_that_the_journal_explains_a_missing_python(machine)
+    check_that_undo_keeps_the_data_unless_delete_data_is_set(machine)
+
+
+def check_that_the_server_returns_after_a_power_failure_and_a_crash(machine):
     machine.cut_power()
     machine.boot()
     assert machine.read() == "hunter2"
@@ -63,8 +71,7 @@ def test_the_server_returns_after_a_power_failure_and_a_crash(machine):
     assert machine.ann(PROCESS) != before
 
 
-@pytest.mark.slow
-def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
+def check_that_a_second_setup_changes_nothing_before_an_upgrade(machine):
     before = machine.ann(PROCESS)
     assert parse_credentials(machine.ann(f"{CAVEAU} setup -yes")) == {}
     assert machine.ann(PROCESS) == before
@@ -75,8 +82,7 @@ def test_a_second_setup_changes_nothing_before_an_upgrade(machine):
     assert machine.ann(PROCESS) != before
 
 
-@pytest.mark.slow
-def test_the_journal_explains_a_missing_python(machine):
+def check_that_the_journal_explains_a_missing_python(machine):
     machine.run("mv", sys.executable, f"{sys.executable}.away")  # only on that machine
     machine.ann("systemctl --user restart caveau || true")
     until(lambda: ": Caveau cannot run. Install it again" in machine.run("journalctl"))
@@ -86,9 +92,7 @@ def test_the_journal_explains_a_missing_python(machine):
     machine.ann("systemctl --user reset-failed; systemctl --user restart caveau")
 
 
-@pytest.mark.slow
-def test_undo_keeps_the_data_unless_delete_data_is_set(machine):
-    """This must be the last test that uses this machine."""
+def check_that_undo_keeps_the_data_unless_delete_data_is_set(machine):
     machine.run("runuser", "-u", "ann", "--", CAVEAU, "setup", "-undo", "-yes", HOME="/home/ann")  # as with sudo -u
     assert machine.ann("systemctl --user is-active caveau || true") == "inactive\n"
     machine.ann("test -s .config/caveau/unseal.key -a -s .local/share/caveau/data/node-id")
