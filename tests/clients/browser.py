@@ -339,7 +339,9 @@ def browser(trusted_ca: str = "", **preferences: str) -> Iterator[Browser]:
         if trusted_ca:
             _trust(home, trusted_ca)
         arguments = [
-            "--no-sandbox", "--in-process-gpu", "--disable-background-networking", "--force-prefers-reduced-motion",
+            "--no-sandbox", "--disable-background-networking", "--force-prefers-reduced-motion",
+            # An emulated GPU, and a new frame for each document, take a sixth of the time that a page needs to load.
+            "--in-process-gpu", "--disable-gpu", "--disable-software-rasterizer", "--disable-features=RenderDocument",
             "--host-resolver-rules=MAP *.home.arpa 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
             f"--remote-debugging-port={debugger}", f"--user-data-dir={home / 'profile'}",
             *(f"--{name.replace('_', '-')}={value}" for name, value in preferences.items()),

@@ -1,7 +1,7 @@
 from __future__ import annotations
 
+import itertools
 from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 from caveau.tests.clients.browser import browser
@@ -10,20 +10,8 @@ from caveau.tests.support.peers import caveau_server
 
 from .pages import fill
 
+_loads = itertools.count()
 _PROBE = Path(__file__).with_name("probe.js").read_text()
-
-
-class Form(NamedTuple):
-    """A form of a page. ``button`` opens it, unless it is there from the start."""
-
-    address: str
-    button: str
-    index: int
-    submit: str
-    fields: list[dict]
-
-    def __str__(self):
-        return f"{self.address}: {self.button or (self.fields and self.fields[0]['label'])} > {self.submit}"
 
 
 class Ui:
@@ -41,9 +29,8 @@ class Ui:
         return self.page.run(f"return probe.{function}(...[...arguments].slice(0, {len(arguments)}))", *arguments)
 
     def load(self, address):
-        """Load a page anew. Without the first step, the browser would only follow the fragment."""
-        self.page.open(f"{self.api.server.address}/v1/sys/health")
-        self.page.open(f"{self.api.server.address}/ui/#/{address.format_map(self._ids)}")
+        """Load a page anew. Without another query, the browser would only follow the fragment."""
+        self.page.open(f"{self.api.server.address}/ui/?{next(_loads)}#/{address.format_map(self._ids)}")
         self.probe("settle")
 
     def go(self, address):
@@ -54,28 +41,6 @@ class Ui:
         self.probe("expand")
         if button:
             self.probe("press", button)
-
-    def forms(self, address, opens_form):
-        """Return a page's forms, with those behind the buttons that match ``opens_form``. This changes nothing."""
-        self.open(address)
-        visible = self.probe("forms")
-        forms = [Form(address, "", index, **form) for index, form in enumerate(visible)]
-        # A list has the same buttons in each row, which differ only in the name after their first word.
-        buttons = {
-            name if name.startswith(("New", "Add")) else name.split()[0]: name
-            for name in self.probe("buttons")
-            if opens_form.match(name)
-        }
-        for button in buttons.values():
-            self.open(address)
-            self.page.run("probe.writeFault = 500")
-            self.probe("press", button)
-            forms += [
-                Form(address, button, index, **form)
-                for index, form in enumerate(self.probe("forms"))
-                if form not in visible
-            ]
-        return [form for form in forms if form.submit]
 
 
 @pytest.fixture(scope="module")

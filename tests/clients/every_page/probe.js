@@ -73,8 +73,9 @@ window.probe = {
   },
   /** Expand the sections that hide fields and buttons. */
   async expand() {
-    for (const details of all("details:not([open])")) details.open = true;
-    await probe.settle();
+    const closed = all("details:not([open])");
+    for (const details of closed) details.open = true;
+    if (closed.length) await probe.settle();
   },
   content: () => [scope().innerText, ...all("input, textarea, select").map(valueOf)],
   alerts: () => all("[role=alert]").map(nameOf).join("\n"),

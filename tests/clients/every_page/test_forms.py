@@ -6,35 +6,13 @@ import re
 
 import pytest
 
-from .pages import PAGES
+from .forms import LINES, changed, open_listed
 
-pytestmark = [pytest.mark.slow, pytest.mark.heavy]
+pytestmark = pytest.mark.slow
 
-_CREATES = re.compile(r"(New|Add|Create|Enable)\b")
-_OPENS_FORM = re.compile(r"(New|Add|Create|Enable|Edit|Settings|Notes|Rename|Delete|Remove|Revoke|Rotate|Disable)\b")
-_NAME = re.compile(r"(Name|Username|Path|Key name)\b")
-# As in Vault, an existing AppRole rejects a change of the first, and a read of it omits the second.
-_UNCHECKED_FIELDS = ("Local secret IDs", "Role ID")
 # These accept a name again, but must still leave the first object alone. The name of a token or a CA is only a label,
 # the SSH guide offers the existing CA, and the role form for devices gives way to the one that issues a certificate.
 _ACCEPTS_NAME_AGAIN = re.compile(r"tokens: New token|.* > Create CA$|certificates: New device certificate")
-
-
-@pytest.fixture(scope="module", params=PAGES)
-def forms(ui, request):
-    return ui.forms(request.param, _OPENS_FORM)
-
-
-def changed(field):
-    """Return another valid value for a field."""
-    value = field["value"]
-    if isinstance(value, bool):
-        return not value
-    if field["options"]:
-        return next((option for option in field["options"] if option and option != value), value)
-    if number := re.match(r"\d+", value):
-        return f"{int(number[0]) + 1}{value[number.end() :]}"
-    return re.sub(r"(?<=/data/)|(?<=://)|$", "x", value, count=1)
 
 
 def required_values(ui, form, name):
@@ -45,27 +23,10 @@ def required_values(ui, form, name):
         "snapshots": {"Directory": str(ui.directory / "snapshots")},
     }.get(form.address, {})
     return [
-        (position, name if position == name_position(form) else known.get(field["label"]) or changed(field))
+        (position, name if position == form.name_position else known.get(field["label"]) or changed(field))
         for position, field in enumerate(form.fields)
-        if position == name_position(form) or field["label"] in known or (field["required"] and not field["value"])
+        if position == form.name_position or field["label"] in known or (field["required"] and not field["value"])
     ]
-
-
-def name_position(form):
-    if _CREATES.match(form.button or form.submit):
-        return next((position for position, field in enumerate(form.fields) if _NAME.match(field["label"])), None)
-    return None
-
-
-def edits_of(form):
-    """Return a change for the first two fields of a form that saves an existing object."""
-    if form.submit != "Save" or _CREATES.match(form.button):
-        return []
-    return [
-        (position, changed(field))
-        for position, field in enumerate(form.fields)
-        if field["label"] not in _UNCHECKED_FIELDS
-    ][:2]
 
 
 def submit(ui, form, values):
@@ -88,61 +49,67 @@ def stored(ui, form):
     return [field["value"] for field in ui.probe("forms")[form.index]["fields"]]
 
 
-def test_changing_a_field_back_restores_it_and_a_change_made_elsewhere_survives(ui, forms):
-    for form in filter(edits_of, forms):
-        original, (first, *others) = stored(ui, form), edits_of(form)
-        save(ui, form, [first])
-        save(ui, form, [(0, original[0])])
-        assert stored(ui, form) == original, str(form)
-        for position, value in others:
-            with ui.page.in_new_tab():
-                ui.prepare_tab()
-                ui.open(form.address, form.button)
-                save(ui, form, [(position, value)])
-                elsewhere = stored(ui, form)[position]
-            submit(ui, form, [first])  # It may refuse, but must not undo the other change.
-            assert stored(ui, form)[position] == elsewhere != original[position], str(form)
-            save(ui, form, [(0, original[0]), (position, original[position])])
+def listed(purpose):
+    return [line for line in LINES if line.endswith(f" | {purpose}")]
 
 
-def test_a_warning_is_visible_and_a_failure_is_never_a_success(ui, forms):
-    for form in forms:
-        for status in (500, 403, 200):
-            if status == 500 or not ui.probe("alerts"):
-                ui.open(form.address, form.button)
-            ui.page.run("probe.writeFault = arguments[0]; probe.injected = 0", status)
-            submit(ui, form, edits_of(form)[:1] or required_values(ui, form, "failing"))
-            if not ui.page.run("return probe.injected"):
-                assert not edits_of(form), f"{form}: {ui.probe('alerts')}"
-                break  # It only searches or computes.
-            shown = ui.probe("content")[0]
-            if status == 200:
-                assert "INJECTED" in shown, str(form)
-            else:
-                assert (bool(ui.probe("alerts")), "Saved." in shown, ui.probe("toast")) == (True, False, ""), str(form)
-
-
-def test_creating_a_name_again_never_changes_the_first_object(ui, forms):
-    for number, form in enumerate(each for each in forms if name_position(each) is not None):
-        name = f"twice{PAGES.index(form.address)}-{number}"
-        ui.open(form.address, form.button)
-        submit(ui, form, required_values(ui, form, name))
-        assert ui.probe("alerts") == "", str(form)
-        paths = [write["path"] for write in ui.page.run("return probe.writes")]
-        if not paths:
-            assert form.submit == "Next" or form.button == "Add a rule", str(form)  # They only lead to an editor.
-            continue
-
-        def read(paths=paths, name=name):
-            candidates = (each for path in paths for each in (path, f"{path}/{name}", f"{path}/name/{name}"))
-            return [
-                reply.body.get("data") for path in candidates if name in path and (reply := ui.api.call("GET", path)).ok
-            ]
-
-        before = read()
-        for again in (name, name.upper()):
+@pytest.mark.parametrize("line", listed("edits"))
+def test_changing_a_field_back_restores_it_and_a_change_made_elsewhere_survives(ui, line):
+    form = open_listed(ui, line)
+    original, (first, *others) = [field["value"] for field in form.fields], form.edits
+    save(ui, form, [first])
+    save(ui, form, [(0, original[0])])
+    assert stored(ui, form) == original, str(form)
+    for position, value in others:
+        with ui.page.in_new_tab():
+            ui.prepare_tab()
             ui.open(form.address, form.button)
-            objections = ui.probe("submit", form.index, required_values(ui, form, again))
-            if again == name and not _ACCEPTS_NAME_AGAIN.match(str(form)):
-                assert objections or ui.probe("alerts"), str(form)
-            assert read() == before, str(form)
+            save(ui, form, [(position, value)])
+            elsewhere = stored(ui, form)[position]
+        submit(ui, form, [first])  # It may refuse, but must not undo the other change.
+        assert stored(ui, form)[position] == elsewhere != original[position], str(form)
+        save(ui, form, [(0, original[0]), (position, original[position])])
+
+
+@pytest.mark.parametrize("line", LINES)
+def test_a_warning_is_visible_and_a_failure_is_never_a_success(ui, line):
+    form = open_listed(ui, line)
+    for status in (500, 403, 200):
+        if status != 500 and not ui.probe("alerts"):
+            ui.open(form.address, form.button)
+        ui.page.run("probe.writeFault = arguments[0]; probe.injected = 0", status)
+        submit(ui, form, form.edits[:1] or required_values(ui, form, "failing"))
+        if not ui.page.run("return probe.injected"):
+            assert not form.edits, f"{form}: {ui.probe('alerts')}"
+            break  # It only searches or computes.
+        shown = ui.probe("content")[0]
+        if status == 200:
+            assert "INJECTED" in shown, str(form)
+        else:
+            assert (bool(ui.probe("alerts")), "Saved." in shown, ui.probe("toast")) == (True, False, ""), str(form)
+
+
+@pytest.mark.parametrize("line", listed("creates"))
+def test_creating_a_name_again_never_changes_the_first_object(ui, line):
+    form = open_listed(ui, line)
+    name = f"twice-{LINES.index(line)}"
+    submit(ui, form, required_values(ui, form, name))
+    assert ui.probe("alerts") == "", str(form)
+    paths = [write["path"] for write in ui.page.run("return probe.writes")]
+    if not paths:
+        assert form.submit == "Next" or form.button == "Add a rule", str(form)  # They only lead to an editor.
+        return
+
+    def read():
+        candidates = (each for path in paths for each in (path, f"{path}/{name}", f"{path}/name/{name}"))
+        return [
+            reply.body.get("data") for path in candidates if name in path and (reply := ui.api.call("GET", path)).ok
+        ]
+
+    before = read()
+    for again in (name, name.upper()):
+        ui.open(form.address, form.button)
+        objections = ui.probe("submit", form.index, required_values(ui, form, again))
+        if again == name and not _ACCEPTS_NAME_AGAIN.match(str(form)):
+            assert objections or ui.probe("alerts"), str(form)
+        assert read() == before, str(form)

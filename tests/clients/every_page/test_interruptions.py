@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.tests.clients.passkeys import scanned_code
 
-pytestmark = [pytest.mark.slow, pytest.mark.heavy]
+pytestmark = pytest.mark.slow
 
 _CHANGED = "so nothing was done"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.slow, pytest.mark.heavy]
+pytestmark = pytest.mark.slow
 
 _DECLINE = "window.asked = []; window.confirm = (question) => !asked.push(question)"
 _UNSAVED = "Leave without saving your changes?"

@@ -10,7 +10,7 @@ import pytest
 
 from .pages import ADDRESSES, PAGES, PAIRS
 
-pytestmark = [pytest.mark.slow, pytest.mark.heavy]
+pytestmark = pytest.mark.slow
 
 _MENU_READ = "sys/internal/ui/mounts"
 _CHANGES_WITH_TIME = re.compile(r"just now|\d+ (second|minute|hour)s?( ago)?")
