@@ -7,6 +7,7 @@ import re
 import signal
 import subprocess
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 
 from caveau.tests.support.forked import Forked
@@ -20,7 +21,8 @@ class ServerProcess:
 
     By default the server is forked from a running process, which is much faster. With ``whole``, it starts in a new
     interpreter, as it does for a user. ``stdout`` is a file descriptor that receives the output instead of ``out``.
-    ``wrapper`` is a command prefix, to which the server command is appended.
+    ``wrapper`` is a command prefix, to which the server command is appended. ``launch`` replaces Python's arguments
+    ``-m caveau``.
     """
 
     def __init__(
@@ -31,6 +33,7 @@ class ServerProcess:
         environ: dict[str, str] | None = None,
         stdout: int | None = None,
         wrapper: tuple[str, ...] = (),
+        launch: Sequence[str] = (),
     ) -> None:
         self.out_file, self.log_file = home / "out", home / "log"
         excluded_prefixes = ("BAO_", "VAULT_", "CAVEAU_")
@@ -39,12 +42,12 @@ class ServerProcess:
         self.out_file.write_bytes(b"")
         self.log_file.write_bytes(b"")
         self.process: subprocess.Popen[bytes] | Forked
-        if not (whole or wrapper or stdout is not None):
+        if not (whole or wrapper or launch or stdout is not None):
             self.process = Forked(["server", *arguments], self.out_file, self.log_file, home, environment)
             return
         with self.out_file.open("ab") as out, self.log_file.open("ab") as log:
             self.process = subprocess.Popen(
-                [*wrapper, sys.executable, "-m", "caveau", "server", *arguments],
+                [*wrapper, sys.executable, *(launch or ("-m", "caveau")), "server", *arguments],
                 stdout=out if stdout is None else stdout, stderr=log, stdin=subprocess.DEVNULL, cwd=home,
                 env=environment,
             )  # fmt: skip

@@ -26,8 +26,12 @@ class ShiftedTime:
     @property
     def arguments(self) -> list[str]:
         """The arguments for Python that replace ``-m caveau``."""
+        return self.arguments_with("pass")
+
+    def arguments_with(self, statements: str) -> list[str]:
+        """Return ``arguments`` for a process that first runs these statements on the shifted time."""
         prepare = f"import runpy; runpy.run_path({__file__!r})['install']({str(self.path)!r})"
-        return ["-c", f"{prepare}; runpy.run_module('caveau', run_name='__main__')"]
+        return ["-c", f"{prepare}; {statements}; runpy.run_module('caveau', run_name='__main__')"]
 
     def now(self) -> float:
         """Return the right time."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import errno
 import os
 import resource
@@ -16,6 +17,7 @@ import pytest
 from caveau.tests.clients.home_network import HomeServer
 from caveau.tests.server.running import ServerProcess
 from caveau.tests.support.peers import clean_environment, free_port
+from caveau.tests.support.shifted_time import ShiftedTime
 from caveau.tests.support.tools import require_namespaces
 from caveau.tests.support.waiting import until
 
@@ -24,6 +26,8 @@ from .conftest import SECRET
 pytestmark = [pytest.mark.peer, pytest.mark.timing, pytest.mark.slow]
 
 SCHEDULE = "sys/storage/raft/snapshot-auto/config/daily"
+DELAY_SECONDS = 300  # the default
+CHECK_OFTEN = "from caveau.server.notifications import notifier; notifier._CHECK_SECONDS = 0.1, 0.1"
 
 
 class Home:
@@ -38,15 +42,31 @@ class Home:
             f'seal "static" {{\n current_key_id = "1"\n current_key = "file://{self.key}"\n}}\n'
         )
         self.client = hvac.Client(f"http://127.0.0.1:{self.port}")
-        self.start()
+        self.clock = ShiftedTime(home / "offsets")
+        self.run = ServerProcess(home, f"-config={self.config}").started()
         keys = self.client.adapter.put("v1/sys/init", json={"recovery_shares": 1, "recovery_threshold": 1})
         self.client.token = keys["root_token"]
         self.run.end()
         with self.config.open("a") as file:
-            file.write(f'notify {{\n urls = ["file://{home}/urls"]\n delay = "15s"\n server_name = "pi"\n}}\n')
+            file.write(f'notify {{\n urls = ["file://{home}/urls"]\n server_name = "pi"\n}}\n')
 
     def start(self, **options):
-        self.run = ServerProcess(self.home, f"-config={self.config}", **options).started()
+        launch = self.clock.arguments_with(CHECK_OFTEN)
+        self.run = ServerProcess(self.home, f"-config={self.config}", launch=launch, **options).started()
+        until(lambda: self.problems() is not None, problem=lambda: self.run.log)
+
+    def problems(self):
+        """Return the server's problems, or None while it is sealed or has no leader."""
+        with contextlib.suppress(hvac.exceptions.VaultError):
+            return self.client.read("sys/problems")["data"]["problems"]
+
+    def expect_after_delay(self, text):
+        """Like ``expect``, but skip the delay once the problem has begun or ended, so that no transient state lasts."""
+        until(lambda: (self.problems() == []) == text.startswith("no longer"), problem=self.problems)
+        history = self.services[0].messages
+        # The server may notice the change only after a part of the delay has passed.
+        until(lambda: len(history) > self.read or self.clock.elapse(DELAY_SECONDS / 20), problem=lambda: self.run.log)
+        return self.expect(text)
 
     def expect(self, text):
         """Wait for the next message, and check that every service has received it, and no other."""
@@ -78,10 +98,10 @@ def test_the_disk_of_the_snapshots_is_full(home):
     with pytest.raises(OSError, match=os.strerror(errno.ENOSPC)):
         filler.write_bytes(bytes(2 << 20))
     home.client.write(SCHEDULE, storage_type="local", path_prefix=str(disk), interval="24h")
-    home.expect("has a problem: backups are failing. Check that the snapshots' destination")
+    home.expect_after_delay("has a problem: backups are failing. Check that the snapshots' destination")
     filler.unlink()
     home.client.write(SCHEDULE)
-    home.expect("no longer has this problem: backups are failing.")
+    home.expect_after_delay("no longer has this problem: backups are failing.")
 
 
 def test_a_single_server_cannot_write_to_any_file(home):
@@ -92,24 +112,24 @@ def test_a_single_server_cannot_write_to_any_file(home):
     with pytest.raises(hvac.exceptions.VaultError):
         home.client.write("kv/a", value="1")
     # The problem depends on whether the node stopped during a commit, or just before one.
-    problem, advice = home.expect("has a problem: ").split(": ", 1)[1].split(". ", 1)
+    problem, advice = home.expect_after_delay("has a problem: ").split(": ", 1)[1].split(". ", 1)
     assert problem in ("this node has stopped writing", "writes are failing")
     assert advice.startswith(("Fix the cause that the message names.", "Check that the disk has free space"))
     resource.prlimit(home.run.process.pid, resource.RLIMIT_FSIZE, before)
     if problem == "writes are failing":  # only a successful commit ends it
         until(lambda: home.client.write("kv/a", value="1"), ignoring=hvac.exceptions.VaultError)
-    home.expect(f"no longer has this problem: {problem}.")
+    home.expect_after_delay(f"no longer has this problem: {problem}.")
 
 
 def test_a_page_is_damaged(home):
     with max(home.data.glob("state-*.sqlite3")).open("r+b") as file:
         file.write(bytes(4096))
     home.start()
-    home.expect("has a problem: the disk is failing. Replace the disk, as described in docs/repair.md.")
+    home.expect_after_delay("has a problem: the disk is failing. Replace the disk, as described in docs/repair.md.")
     for directory in home.data.glob("damaged-*"):
         shutil.rmtree(directory)
     home.client.write("sys/storage/verify")
-    home.expect("no longer has this problem: the disk is failing.")
+    home.expect_after_delay("no longer has this problem: the disk is failing.")
 
 
 def test_the_server_restarts_without_its_key(home):
@@ -120,7 +140,7 @@ def test_the_server_restarts_without_its_key(home):
     home.expect("has a problem: the server has exited with an error. Its log names the cause")
     away.rename(home.key)
     home.start()
-    home.expect("no longer has this problem: the server has exited with an error.")
+    home.expect_after_delay("no longer has this problem: the server has exited with an error.")
 
 
 def test_the_setup_stores_a_url_only_after_a_successful_test(tmp_path, mailbox):

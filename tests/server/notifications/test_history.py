@@ -9,8 +9,6 @@ from caveau.server.notifications.history_file import HistoryFile
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 MINUTE, DAY, DELAY = 60, 86400, 300
 
 

@@ -35,7 +35,7 @@ from caveau.tests.support.waiting import eventually
 
 from .conftest import SECRET
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture
@@ -220,6 +220,7 @@ async def test_unusable_urls_are_a_problem_before_a_message_needs_them(start, ma
     assert (server.core.problems.counts(), mailbox.messages, monitor.beats) == ({}, [], 7)
 
 
+@pytest.mark.usefixtures("real_helpers")
 def test_a_failed_delivery_names_its_cause(mailbox, tmp_path):
     def deny(request, body):
         raise ErrorResponse(401, {"topic": SECRET})
