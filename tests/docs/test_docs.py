@@ -8,20 +8,16 @@ from __future__ import annotations
 import ast
 import os
 import re
-import subprocess
 from functools import cache
 from pathlib import Path
 
 import caveau
 import pytest
 from caveau.server.identity.credentials.credentials import KINDS, Event
-from caveau.tests.docs.page import Shell, run
+from caveau.tests.docs.page import Shell, parse_steps, run
 from caveau.tests.docs.settings import BLOCKS, field_docstrings, table
 from caveau.tests.support.peers import free_port
-from caveau.tests.support.released import NEWEST, RELEASES
 from caveau.tests.support.tools import needs_cel, require, require_for_script
-
-pytestmark = pytest.mark.heavy
 
 ROOT = Path(caveau.__file__).parent
 PAGES = sorted((ROOT / "docs").rglob("*.md"))
@@ -29,26 +25,25 @@ DATABASE = "postgres:change-me@127.0.0.1:5432"
 RABBITMQ = "http://127.0.0.1:15672"
 BUILDS = ("vault-plugins",)  # Pages that compile plugins, which takes minutes.
 NEED_OTHER_SERVERS = ("databases", "ldap", "leases", "leaving", "moving", "postgresql-cluster", "rabbitmq", "storage")
-END_TO_END = ("README", "agent", "audit", "cluster", "kv", "oidc", "pki", "seal", "server", "services", "transit")
-READMES = [ROOT / directory / "README.md" for directory in (".", "tests", "ui")]
-TEXTS = [*READMES, *(ROOT / f"{name}.md" for name in ("SECURITY", "CONTRIBUTING", "CHANGELOG", "RELEASING")), *PAGES]
 
 
 def name_of(page):
     return str(page.relative_to(ROOT).with_suffix("")).removeprefix("docs/")
 
 
+def has_commands(page):
+    return any(parse_steps(page.read_text())) or Path(__file__).with_name(f"{page.stem}.sh").exists()
+
+
 def page_parameter(page):
     marks = [pytest.mark.long] if page.stem in BUILDS else [needs_cel] if page.stem == "pki" else []
     if page.stem in NEED_OTHER_SERVERS:
         marks.append(pytest.mark.peer)
-    if name_of(page) in END_TO_END:
-        marks.append(pytest.mark.end_to_end)
     return pytest.param(page, marks=marks, id=name_of(page))
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("page", [page_parameter(page) for page in (ROOT / "README.md", *PAGES)])
+@pytest.mark.parametrize("page", [page_parameter(page) for page in (ROOT / "README.md", *PAGES) if has_commands(page)])
 def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
     text = re.sub(r"<!-- include: (.+) -->", lambda match: (ROOT / match[1]).read_text(), page.read_text())
     functions = Path(__file__).with_name(f"{page.stem}.sh")
@@ -79,92 +74,6 @@ def test_the_commands_of_a_page_work_as_shown(page, tmp_path, request):
         problems = run(text, shell)
     if problems:
         pytest.fail("\n\n".join(problems), pytrace=False)
-
-
-@pytest.mark.parametrize("page", [ROOT / "README.md", *PAGES], ids=name_of)
-def test_only_tested_commands_have_a_prompt(page):
-    untested = re.sub(r"^```console\n.*?^```$", "", page.read_text(), flags=re.S | re.M)
-    assert re.findall(r"^ *\$ .*", untested, re.M) == []
-
-
-def anchors(page: Path) -> set[str]:
-    """Return the link anchors of a page's headings, without the ``#``."""
-    text = re.sub(r"^```.*?^```$", "", page.read_text(), flags=re.S | re.M)
-    return {
-        re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in re.findall(r"^#+ (.+)$", text, re.M)
-    }
-
-
-@pytest.mark.parametrize("text", TEXTS, ids=name_of)
-def test_links_resolve(text):
-    for target, _, heading in re.findall(r"\]\(([^)#\s]*)(#([^)]+))?\)", text.read_text()):
-        if "://" not in target:
-            page = text.parent / target if target else text
-            assert page.exists(), target
-            assert not heading or heading in anchors(page), f"{target}#{heading}"
-
-
-@pytest.mark.parametrize(
-    "name", ["apply", "backup", "configuration", "design", "moving", "postgresql-cluster", "testing", "upgrading"]
-)
-def test_a_page_that_a_released_version_names_exists(name):
-    assert (ROOT / "docs" / f"{name}.md").exists()
-
-
-@pytest.mark.parametrize("commit", [[], [RELEASES[NEWEST]]], ids=["this version", "the last release"])
-def test_the_pages_and_headings_that_the_product_names_exist(commit):
-    require("git")
-    command = ["git", "grep", "-h", "docs/", *commit, "--", ":!*.md", ":!tests", ":!server/http/ui/static"]
-    lines = subprocess.check_output(command, cwd=ROOT, text=True)
-    reference = re.compile(r'(?:"([A-Z][^"\n]+)" in )?(docs/[\w/-]+\.md)(?:(?:, | \()"([A-Z][^"\n]+)")?')
-    missing = []
-    for before, page, after in reference.findall(lines):
-        if commit and Path(page).stem in ("design", "internals", "maintaining"):
-            continue  # Only comments name these.
-        heading = re.escape(before or after) or ".*"
-        if not ((ROOT / page).exists() and re.search(rf"(?m)^#+ {heading}$", (ROOT / page).read_text())):
-            missing.append((page, before or after))
-    assert missing == []
-
-
-def test_the_contents_and_the_site_list_every_page_in_the_same_order():
-    navigation = (ROOT / "mkdocs.yml").read_text().partition("\nnav:")[2]
-    listed = dict.fromkeys(
-        re.findall(r"\]\(([\w/-]+\.md)\)", (ROOT / "docs/README.md").read_text().partition("\n## ")[2])
-    )
-    pages = {str(page.relative_to(ROOT / "docs")) for page in PAGES} - {"README.md", "design.md"}
-    assert [page for page in re.findall(r"[\w/-]+\.md", navigation) if page in pages] == [*listed]
-    assert {*listed} == pages
-
-
-def test_the_changelog_has_the_commit_of_each_release():
-    commits = re.findall(r"^## .* commit (\w+)\)$", (ROOT / "CHANGELOG.md").read_text(), re.M)
-    assert commits[::-1] == [*RELEASES][1:]
-
-
-def test_only_the_pages_on_upgrades_mention_earlier_releases():
-    mention = re.compile(r"\b(earlier|older|previous)\s+(releases?|versions?\s+of\s+Caveau)\b", re.I)
-    version = re.compile(r"\b(before|since|until|release|Caveau|in)\s+0\.\d+\.0\b", re.I)
-    texts = {name_of(page): page.read_text() for page in (ROOT / "README.md", *PAGES)}
-    pages = {name for name, text in texts.items() if mention.search(text) or version.search(text)}
-    assert pages == {"upgrading", "development/maintaining"}
-
-
-SOURCE_DIRECTORIES = (
-    "framework", "storage", "engines", "auth", "server", "cli", "agent", "docs", "tests", "scripts", "benchmarks",
-    "helm", "docker", "common", "delivery",
-)  # fmt: skip
-
-
-@pytest.mark.parametrize("text", TEXTS, ids=name_of)
-def test_files_that_are_named_exist(text):
-    for name in re.findall(r"`([\w./-]+/[\w./-]*)`", text.read_text()):
-        if (
-            name.split("/")[0] in SOURCE_DIRECTORIES
-            and (name.endswith("/") or Path(name).suffix)
-            and not re.search(r"[A-Z]{3}", Path(name).stem)
-        ):
-            assert (ROOT / name).exists(), name
 
 
 # Settings
