@@ -27,7 +27,7 @@ from hypothesis import settings
 from hypothesis.internal.conjecture import providers
 
 _PR_SET_DUMPABLE = 4
-_PEER_FIXTURES = {"chromium", "kubernetes", "ldap", "postgresql", "rabbitmq", "radius"}
+_PEER_FIXTURES = {"chromium", "kubernetes", "ldap", "postgresql", "rabbitmq", "radius", "ui"}
 
 # No deadline, because the machine may be busy. Every run tries the same examples, unless it is given a seed.
 settings.register_profile("busy", deadline=None, derandomize="--hypothesis-seed" not in " ".join(sys.argv))
@@ -46,7 +46,7 @@ if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for name in ("simulation.plugin", "support.durations", "support.openbao", "support.reports", "support.tools"):
+    for name in ("simulation.plugin", "support.openbao", "support.reports", "support.tools"):
         config.pluginmanager.import_plugin(f"caveau.tests.{name}")
     if os.environ.get("CAVEAU_COVERAGE"):
         config.pluginmanager.import_plugin("caveau.tests.support.branch_coverage")
@@ -62,6 +62,7 @@ def pytest_collection() -> None:
 
 def pytest_collection_finish() -> None:
     gc.freeze()
+    gc.set_threshold(50_000)  # Each test creates a server and discards it, so most collections would find little.
     gc.enable()
 
 
@@ -158,10 +159,17 @@ def _signals_stay_unblocked() -> Iterator[None]:
     assert signal.pthread_sigmask(signal.SIG_SETMASK, before) == before, "a test has blocked signals in this process"
 
 
-@pytest.fixture(scope="module", autouse=True)
-def _forked_helpers(request: pytest.FixtureRequest) -> None:
-    is_heavy = any(map(request.node.get_closest_marker, ("heavy", "timing")))
-    start_helpers_with(str(forked_commands.directory() / "forked-python") if is_heavy else "")
+@pytest.fixture(scope="session", autouse=True)
+def _forked_helpers() -> None:
+    start_helpers_with(forked_commands.python())
+
+
+@pytest.fixture
+def real_helpers() -> Iterator[None]:
+    """Makes servers start the snapshot verifier and the notification sender in a new interpreter, as for users."""
+    start_helpers_with("")
+    yield
+    start_helpers_with(forked_commands.python())
 
 
 @pytest.fixture(scope="session")

@@ -13,6 +13,7 @@ from pathlib import Path
 import caveau
 import hvac
 import pytest
+from caveau.tests.support import forked_commands
 from caveau.tests.support.openbao import AND_VAULT
 from caveau.tests.support.peers import (
     Server,
@@ -82,7 +83,7 @@ CAVEAU_BINARY = Path(__file__).parents[2] / ".venv" / "bin" / "caveau"
 def environment(tmp_path: Path) -> dict[str, str]:
     """A clean environment in which the ``vault`` command is a symlink to ``caveau``."""
     (tmp_path / "bin").mkdir()
-    (tmp_path / "bin" / "vault").symlink_to(CAVEAU_BINARY)
+    (tmp_path / "bin" / "vault").symlink_to(forked_commands.directory() / "caveau")
     cleaned = clean_environment(tmp_path)
     return cleaned | {"PATH": f"{tmp_path}/bin:{cleaned['PATH']}"}
 

@@ -7,14 +7,13 @@ import json
 import random
 import shutil
 import sqlite3
-import sys
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 from caveau.storage.repair.raft_files import StatePosition
-from caveau.tests.support.peers import CAVEAU, _start_process, bao_binary
+from caveau.tests.support.peers import CAVEAU, _start_process, bao_binary, caveau_after
 from caveau.tests.support.waiting import NeverTrueError, until
 
 TOKEN = "the revoked token"
@@ -24,11 +23,9 @@ _SECRETS = 60
 _FILLER_WRITES = 44  # of 250 KB, which fill more than a segment of the Raft log
 
 _WITHOUT_IDLE_CHECKPOINTS = """
-import runpy
 from caveau.storage import checkpoint_scheduler
 assert checkpoint_scheduler.IDLE_SECONDS
 checkpoint_scheduler.IDLE_SECONDS = 86400
-runpy.run_module("caveau", run_name="__main__")
 """
 
 _CONFIG = """
@@ -238,7 +235,7 @@ class Deployment:
         """Restart the node without idle checkpoints. The recent writes are too few to start any other checkpoint."""
         (node,) = self.nodes
         node.stop(crash=False)
-        node.start([sys.executable, "-c", _WITHOUT_IDLE_CHECKPOINTS])
+        node.start(caveau_after(_WITHOUT_IDLE_CHECKPOINTS))
         self._call("PUT", "sys/unseal", {"key": self.key})
 
     def _wait_for_state_file(self):

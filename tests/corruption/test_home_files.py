@@ -13,7 +13,7 @@ from pathlib import Path
 from threading import Thread
 
 import pytest
-from caveau.tests.support.peers import CAVEAU, clean_environment, free_port
+from caveau.tests.support.peers import CAVEAU, _start_process, clean_environment, free_port
 from caveau.tests.support.waiting import until
 
 from .faults import FLIPPED_BIT, MISSING, TRUNCATED, UNREADABLE, ZEROED_PAGE, damage_at, with_unreadable_blocks
@@ -67,7 +67,7 @@ class Home:
         self.path, self.image, self._log = directory / "home", directory / "image", directory / "log"
         self.path.mkdir()
         self._port, self._token = free_port(), ""
-        self._argv = with_unreadable_blocks(CAVEAU, directory)
+        self._argv, self._with_unreadable_blocks = CAVEAU, with_unreadable_blocks(CAVEAU, directory)
         self._environment = clean_environment(self.path)
 
     def prepare(self, notify_url):
@@ -101,15 +101,13 @@ class Home:
     def serving(self):
         """Start the server, and yield whether it runs and is unsealed."""
         command = [*self._argv, "server", f"-config={self.path / CONFIG}/caveau.hcl"]
-        with (
-            self._log.open("w") as log,
-            subprocess.Popen(command, cwd=self.path, env=self._environment, stdout=log, stderr=log) as server,
-        ):
-            try:
-                until(lambda: server.poll() or self.call("sys/health"), problem=self._log.read_text, ignoring=OSError)
-                yield server.poll() is None and not self.call("sys/health")["sealed"]
-            finally:
-                server.terminate()
+        server = _start_process(command, self._log, self.path)
+        try:
+            until(lambda: server.poll() or self.call("sys/health"), problem=self._log.read_text, ignoring=OSError)
+            yield server.poll() is None and not self.call("sys/health")["sealed"]
+        finally:
+            server.terminate()
+            server.wait()
 
     def complaints(self, awaited=""):
         """Start and use the server. Return what the owner is told, which is nothing if it works."""
@@ -133,6 +131,7 @@ class Home:
         """Undo all changes since ``prepare``, damage the middle of a file, and return that file."""
         shutil.rmtree(self.path)
         shutil.copytree(self.image, self.path)
+        self._argv = self._with_unreadable_blocks if fault == UNREADABLE else CAVEAU  # A fork starts much faster.
         file = max(self.path.glob(pattern))
         damage_at(file, fault, len(file.read_bytes().rstrip(b"\0 ")) // 2, random.Random(1))
         return file

@@ -2,7 +2,6 @@
 
 import shutil
 import socket
-import sys
 from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
@@ -12,6 +11,7 @@ from caveau.server.repair.stopped.keys import Credentials
 from caveau.server.repair.stopped.run import Request, repair
 from caveau.storage.repair.location import Location
 from caveau.tests.storage.repair.stores import overwrite
+from caveau.tests.support.peers import caveau_after
 from caveau.tests.support.waiting import until
 
 from .deployment import Node
@@ -21,13 +21,11 @@ pytestmark = [pytest.mark.timing, pytest.mark.slow]
 on_both_storages = pytest.mark.parametrize("owner", ["raft", "file"], indirect=True)
 
 _HURRIED = """
-import runpy
 from caveau.server.snapshots import own_raft, schedule
 from caveau.server.process import os_integration
 from caveau.storage.raft.log import retention
 schedule._OWN_SNAPSHOT_CHECK_SECONDS = 0.1
 {}
-runpy.run_module("caveau", run_name="__main__")
 """
 
 
@@ -38,7 +36,7 @@ class NewOwner(Owner):
         self._last_base = ""
 
     def change_constants(self, code):
-        self.node.argv = [sys.executable, "-c", _HURRIED.format(code)]
+        self.node.argv = caveau_after(_HURRIED.format(code))
 
     def initialize(self):
         self.node.start()

@@ -13,7 +13,7 @@ import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.snapshots import verification
 
-pytestmark = pytest.mark.heavy
+pytestmark = pytest.mark.usefixtures("real_helpers")
 
 
 async def test_a_process_that_exits_on_cancellation_logs_no_error(monkeypatch, tmp_path: Path) -> None:

@@ -7,8 +7,9 @@ import subprocess
 from collections.abc import Iterator
 
 import pytest
+from caveau.tests.support import forked_commands
 from caveau.tests.support.api import Api
-from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
+from caveau.tests.support.peers import caveau_server, clean_environment
 
 
 @pytest.fixture
@@ -24,7 +25,7 @@ def cli(api, tmp_path):
 
     def run(*arguments, token="root"):
         variables = clean_environment(tmp_path) | {"VAULT_ADDR": api.server.address, "VAULT_TOKEN": token}
-        command = [*CAVEAU, *arguments]
+        command = [*forked_commands.cli(), *arguments]
         return subprocess.run(command, cwd=tmp_path, env=variables, capture_output=True, text=True, timeout=120)
 
     return run

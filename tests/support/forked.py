@@ -21,20 +21,7 @@ from unittest.mock import patch
 
 _STARTING_HELPERS = "caveau.storage.snapshots.verification", "caveau.server.notifications.delivery"
 _FORK_CONTEXT = get_context("forkserver")
-_FORK_CONTEXT.set_forkserver_preload([
-    __name__, "caveau.tests.support.quick_passwords", "uvloop", "idna", "encodings.idna", "encodings.utf_8_sig",
-    "caveau.cli.help", "caveau.cli.main", "caveau.cli.server", "caveau.cli.token_store", "caveau.cli.tree",
-    "caveau.engines.cubbyhole", "caveau.engines.kv",
-    "caveau.server.cluster.cluster", "caveau.server.cluster.leadership", "caveau.server.cluster.request_forwarder",
-    "caveau.server.cluster.store", "caveau.server.core",
-    "caveau.server.process.edge.access_log", "caveau.server.process.edge.edge",
-    "caveau.server.http.listeners", "caveau.server.offline.migrate", "caveau.server.process.process",
-    "caveau.server.process.dev.server",
-    "caveau.server.sys.usage", "caveau.server.unsealed",
-    "caveau.server.process.workers.pool", "caveau.server.process.workers.worker",
-    "caveau.storage.inmem", "caveau.storage.sqlite", "caveau.storage.raft.repair", "caveau.storage.raft.store",
-    "caveau.storage.raft.transport.tls", *_STARTING_HELPERS,
-])  # fmt: skip
+_FORK_CONTEXT.set_forkserver_preload([__name__, "caveau.tests.support.preloaded"])
 
 _helper_python = ""
 
@@ -62,12 +49,15 @@ def forked(function: Callable[..., object], *arguments: object) -> BaseProcess:
 class Forked:
     """A forked ``caveau`` process with a subset of the ``subprocess.Popen`` interface.
 
-    ``out`` and ``log`` are the files for its standard output and standard error.
+    ``out`` and ``log`` are the files for its standard output and standard error. The process first runs the
+    Python statements in ``prepare``, for example to change a constant.
     """
 
-    def __init__(self, arguments: list[str], out: Path, log: Path, cwd: Path, environment: Mapping[str, str]) -> None:
+    def __init__(
+        self, arguments: list[str], out: Path, log: Path, cwd: Path, environment: Mapping[str, str], prepare: str = ""
+    ) -> None:
         self.args = ["caveau", *arguments]
-        self._process = forked(_run, self.args, out, log, cwd, dict(environment), _helper_python)
+        self._process = forked(_run, self.args, out, log, cwd, dict(environment), _helper_python, prepare)
         assert self._process.pid is not None
         self.pid = self._process.pid
 
@@ -96,7 +86,9 @@ class Forked:
         self.send_signal(signal.SIGKILL)
 
 
-def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dict[str, str], python: str) -> None:
+def _run(
+    arguments: list[str], out: Path, log: Path, cwd: Path, environment: dict[str, str], python: str, prepare: str
+) -> None:
     """Redirect the output, set up the environment and run the CLI. This runs in the child process."""
     for target_fd, file in ((1, out), (2, log)):
         fd = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -107,6 +99,7 @@ def _run(arguments: list[str], out: Path, log: Path, cwd: Path, environment: dic
     os.environ.update(environment)
     sys.argv = arguments
     start_helpers_with(python)
+    exec(prepare, {})
     from caveau.cli.main import main
 
     sys.exit(main())

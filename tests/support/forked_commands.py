@@ -1,8 +1,8 @@
 """Executables that run the CLI's client commands, the snapshot verifier and the notification sender as forks.
 
 Shells and servers start these programs, so they need a file to execute. That file hands its standard streams to a
-process that has already imported the program. Only the files that are marked ``heavy`` or ``timing`` get forks in place
-of the verifier and the sender. The others still start the real processes.
+process that has already imported the program. The ``real_helpers`` fixture turns that off for the verifier and the
+sender.
 """
 
 from __future__ import annotations
@@ -13,20 +13,19 @@ import gc
 import marshal
 import os
 import pkgutil
+import select
 import shlex
 import shutil
 import signal
 import socket
+import subprocess
 import sys
 import tempfile
 import traceback
 from functools import cache
 from importlib import import_module
-from multiprocessing import parent_process
 from pathlib import Path
 from typing import NoReturn
-
-from caveau.tests.support.forked import forked
 
 _CLI = "caveau.cli.main"
 _MODULES = (_CLI, "caveau.storage.snapshots.verification", "caveau.server.notifications.sender")
@@ -50,9 +49,16 @@ def directory() -> Path:
     with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener:
         listener.bind(str(path / "socket"))
         listener.listen()
-        atexit.register(forked(_serve, listener).kill)
+        server = subprocess.Popen([sys.executable, "-P", "-m", __name__], stdin=listener, stdout=subprocess.PIPE)
     atexit.register(shutil.rmtree, path)
+    atexit.register(server.communicate)
+    atexit.register(server.kill)
     return path
+
+
+def python() -> str:
+    """Return the executable that stands in for the interpreter of the verifier and the sender."""
+    return str(directory() / "forked-python")
 
 
 def cli() -> list[str]:
@@ -61,6 +67,8 @@ def cli() -> list[str]:
 
 
 def _serve(listener: socket.socket) -> None:
+    _exit_when_closed(sys.stdout.fileno())
+    select.select([listener], [], [])  # Many runs need no command, and should not pay for the imports.
     from caveau.cli import commands
 
     for module in pkgutil.walk_packages(commands.__path__, f"{commands.__name__}."):
@@ -68,7 +76,6 @@ def _serve(listener: socket.socket) -> None:
     for name in _MODULES:
         import_module(name)
     gc.freeze()
-    _exit_when_closed(parent_process().sentinel)
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     while True:
         with listener.accept()[0] as connection:
@@ -119,3 +126,7 @@ def _run(streams: list[int], arguments: list[str], cwd: str, environment: dict[b
     finally:
         sys.stdout.flush()
         sys.stderr.flush()
+
+
+if __name__ == "__main__":
+    _serve(socket.socket(fileno=os.dup(0)))

@@ -171,6 +171,8 @@ def _start_process(argv: list[str], log: Path, home: Path) -> subprocess.Popen[b
     log.write_bytes(b"")
     if argv[: len(CAVEAU)] == CAVEAU:
         return Forked(argv[len(CAVEAU) :], log, log, home, clean_environment(home))
+    if argv[:2] == [sys.executable, "-c"] and argv[2].endswith(_RUN_CAVEAU):
+        return Forked(argv[3:], log, log, home, clean_environment(home), argv[2].removesuffix(_RUN_CAVEAU))
     with log.open("ab") as out:
         return subprocess.Popen(
             argv, stdout=out, stderr=out, stdin=subprocess.DEVNULL, cwd=home, env=clean_environment(home)
@@ -215,6 +217,13 @@ def _run_from_config(argv: list[str], config: str) -> Iterator[Server]:
 
 
 CAVEAU = [sys.executable, "-m", "caveau"]
+_RUN_CAVEAU = "\nfrom caveau.cli.main import main; raise SystemExit(main())"
+
+
+def caveau_after(statements: str) -> list[str]:
+    """Return a command like ``CAVEAU`` that first runs Python statements. This module starts both by forking."""
+    return [sys.executable, "-c", statements + _RUN_CAVEAU]
+
 
 # OpenBao requires a token for these endpoints by default. Vault does not, so neither does Caveau.
 _LISTENER_LIKE_VAULT = """

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import re
+import shutil
 
 import pytest
 from caveau.cli.client import Client, response_data
@@ -12,7 +13,7 @@ from caveau.cli.transport import parse_address
 from caveau.tests.clients.home_network import HomeServer
 from caveau.tests.support.peers import caveau_server, free_port
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 KEPT = "it would change how the administrator logs in"
 NARROW = {"policy": 'path "secret/*" { capabilities = ["read"] }'}
@@ -40,10 +41,20 @@ def old(tmp_path, monkeypatch):
         yield client
 
 
+@pytest.fixture(scope="module")
+def set_up_once(tmp_path_factory):
+    """A stopped server, its port, and its home directory, which has a copy named ``image`` next to it."""
+    home, port = tmp_path_factory.mktemp("owner") / "machine", free_port()
+    (server := HomeServer(home)).set_up("-name=127.0.0.1", f"-port={port}")
+    shutil.copytree(home, home.with_name("image"))
+    return server, port, home
+
+
 @pytest.fixture
-def new(tmp_path, monkeypatch):
-    server, port = HomeServer(tmp_path / "machine"), free_port()
-    server.set_up("-name=127.0.0.1", f"-port={port}")
+def new(set_up_once, monkeypatch):
+    server, port, home = set_up_once
+    shutil.rmtree(home)
+    shutil.copytree(home.with_name("image"), home)
     with server.running():
         monkeypatch.setenv("VAULT_ADDR", f"https://127.0.0.1:{port}")
         monkeypatch.setenv("VAULT_CACERT", str(server.ca_file))
