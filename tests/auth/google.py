@@ -33,9 +33,6 @@ class Google(Iam):
         self.web = OTHER_RSA
         form, plain = serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
         super().__init__(self.web.private_bytes(serialization.Encoding.PEM, form, plain).decode())
-
-    def reset(self) -> None:
-        super().reset()
         self.signing_key_id = "1"  # of the published key of WEB
         self.busy: list[tuple[int, str]] = []  # queued rate limit errors
         self.watch: Callable[[str], None] = lambda step: None  # called before and after each change

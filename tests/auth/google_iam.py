@@ -52,10 +52,6 @@ class Iam:
 
     def __init__(self, pem: str) -> None:
         self.address, self._pem = "", pem
-        self.reset()
-
-    def reset(self) -> None:
-        """Discard all state."""
         self.now = time.time  # tests with a fake clock replace this
         self.accounts: dict[str, dict[str, Any]] = {}
         self.keys: dict[str, dict[str, float]] = {}

@@ -228,7 +228,7 @@ def kubernetes_api() -> Iterator[Api]:
     context, api.ca = self_signed_context()
     server.socket = context.wrap_socket(server.socket, server_side=True, do_handshake_on_connect=False)
     api.address = f"https://127.0.0.1:{server.server_port}"
-    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.05}, daemon=True)
+    thread = threading.Thread(target=server.serve_forever, kwargs={"poll_interval": 0.01}, daemon=True)
     thread.start()
     try:
         yield api

@@ -21,7 +21,7 @@ VM, SCALE_SET = f"{GROUP}/Microsoft.Compute/virtualMachines", f"{GROUP}/Microsof
 SHOP = {"subscription_id": "sub-1", "resource_group_name": "shop"}
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def microsoft():
     with only_loopback(), azure() as cloud:
         cloud.add(f"{GROUP}/Microsoft.Compute/virtualMachines/web-1", "oid-1", "oid-2")

@@ -18,12 +18,10 @@ from caveau.tests.support.rsa_keys import RSA
 from .google import SERVER, WEB, google
 from .loopback import only_loopback
 
-pytestmark = pytest.mark.heavy
-
 MOUNT = "auth/gcp/"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cloud():
     with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as mock:
         yield mock
@@ -216,9 +214,7 @@ def keys(server, cloud, monkeypatch):
     monkeypatch.setattr(cloud, "now", server.clock.time)
     cloud.keys[SERVER] = {"first": server.clock.time()}
     server.tenant.namespaces.reaper.task.cancel()  # tests run the reaper explicitly
-    yield cloud.keys[SERVER]
-    cloud.delay = 0
-    cloud.accept()
+    return cloud.keys[SERVER]
 
 
 async def test_logins_go_on_until_google_accepts_a_new_key(server, cloud, keys):

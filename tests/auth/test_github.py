@@ -55,7 +55,7 @@ class Github:
         return entries[path][self.page_size * (page - 1) : self.page_size * page]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def github():
     mock = Github()
     with serve_json(mock.handle) as address:
@@ -65,7 +65,6 @@ def github():
 
 @pytest.fixture
 async def server(github):
-    github.limited = False
     server = await Server().start()
     await server.call("update", "sys/auth/github", {"type": "github"})
     await server.call("update", MOUNT + "config", {"organization": "house", "base_url": github.address})

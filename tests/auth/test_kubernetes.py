@@ -22,19 +22,10 @@ MOUNT = "auth/kubernetes/"
 UNREACHABLE = "the Kubernetes API server cannot be reached; see the server log for details"
 
 
-@pytest.fixture(scope="module")
-def shared_api():
+@pytest.fixture
+def api():
     with kubernetes_api() as mock:
         yield mock
-
-
-@pytest.fixture
-def api(shared_api):
-    shared_api.down, shared_api.throttled_requests = False, 0
-    shared_api.reviews.clear()
-    shared_api.namespaces.clear()
-    shared_api.annotations.clear()
-    return shared_api
 
 
 @pytest.fixture

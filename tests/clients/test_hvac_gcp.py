@@ -11,8 +11,6 @@ import pytest
 from ..auth.google import WEB, google
 from ..auth.loopback import only_loopback
 
-pytestmark = pytest.mark.heavy
-
 PROJECT = "cloudresourcemanager/v3/projects/shop"
 BINDINGS = {"resource": {"//cloudresourcemanager.googleapis.com/projects/shop": {"roles": ["roles/viewer"]}}}
 KEYS = "service_account_key"
@@ -23,7 +21,6 @@ def test_rolesets_and_accounts(root: hvac.Client, name: str) -> None:
     root.sys.enable_secrets_engine("gcp", path=name)
     engine, mount_args = root.secrets.gcp, {"mount_point": name}
     with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as cloud:
-        cloud.reset()
         cloud.add_policy(PROJECT)
         cloud.may_impersonate.add(WEB)
         endpoints = cloud.endpoints("cloudresourcemanager", "iam", "iamcredentials")

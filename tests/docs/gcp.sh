@@ -7,7 +7,6 @@ from pathlib import Path
 from caveau.tests.auth.google import WEB, google
 
 with google() as cloud:
-    cloud.reset()
     cloud.may_impersonate.add(WEB)
     cloud.add_policy("cloudresourcemanager/v3/projects/shop")
     cloud.add_policy("pubsub/v1/projects/shop/topics/orders")

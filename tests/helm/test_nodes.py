@@ -186,7 +186,7 @@ class Cluster:
         return [self.api.pods[f"secrets/caveau-{number}"].get(name, "") for number in range(len(self.ports))]
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def api() -> Iterator[Api]:
     with kubernetes_api() as api_server:
         yield api_server
@@ -194,8 +194,6 @@ def api() -> Iterator[Api]:
 
 @pytest.fixture
 def cluster(api, tmp_path) -> Iterator[Cluster]:
-    api.pods.clear()
-    api.documents.clear()
     with contextlib.ExitStack() as stack:
         nodes = Cluster(tmp_path, api, stack)
         yield nodes

@@ -15,7 +15,7 @@ from caveau.tests.auth.test_aws import amazon  # noqa: F401
 from caveau.tests.auth.test_azure import microsoft  # noqa: F401
 from caveau.tests.auth.test_gcp import cloud  # noqa: F401
 from caveau.tests.auth.test_github import github  # noqa: F401
-from caveau.tests.auth.test_kubernetes import shared_api  # noqa: F401
+from caveau.tests.auth.test_kubernetes import api as kubernetes_mock  # noqa: F401
 from caveau.tests.auth.test_okta import serve_okta
 from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import serve_json
@@ -23,7 +23,7 @@ from caveau.tests.storage.seals.fake_kms import serve_json
 from . import certificates, clouds, passwords, roles, tokens, web_tokens
 from .model import ABSENT, Subject, Trial, outcome
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 SUBJECTS = {
     subject.mount: subject
@@ -44,10 +44,8 @@ CASES = [
 
 
 @pytest.fixture(scope="module")
-def peers(request, ldap, radius, tmp_path_factory):
-    names = {"amazon": "amazon", "microsoft": "microsoft", "google": "cloud", "kubernetes": "shared_api"}
-    names |= {"github": "github", "ldap": "ldap", "radius": "radius"}
-    peers = SimpleNamespace(**{name: request.getfixturevalue(fixture) for name, fixture in names.items()})
+def shared_peers(request, ldap, radius, tmp_path_factory):
+    peers = SimpleNamespace(amazon=request.getfixturevalue("amazon"), ldap=ldap, radius=radius)
     peers.provider = web_tokens.Provider()
     peers.amazon.instance_session = peers.amazon.session(peers.amazon.web, peers.amazon.machine)
     with (
@@ -60,6 +58,14 @@ def peers(request, ldap, radius, tmp_path_factory):
         peers.provider.url = f"http://{address}"
         patch.setattr(okta_login, "HttpClient", lambda: HttpClient(peers.okta.trusted))
         yield peers
+
+
+@pytest.fixture
+def peers(request, shared_peers):
+    mocks = {"microsoft": "microsoft", "google": "cloud", "kubernetes": "kubernetes_mock", "github": "github"}
+    return SimpleNamespace(
+        **vars(shared_peers), **{name: request.getfixturevalue(mock) for name, mock in mocks.items()}
+    )
 
 
 @pytest.fixture

@@ -63,16 +63,10 @@ async def wait_for_recovery(server):
             await server.reap()
 
 
-@pytest.fixture(scope="module")
-def google_cloud():
-    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as mock_google:
-        yield mock_google
-
-
 @pytest.fixture
-def cloud(google_cloud):
-    google_cloud.reset()
-    return Cloud(google_cloud)
+def cloud():
+    with only_loopback(GOOGLE_APPLICATION_CREDENTIALS=""), google() as mock_google:
+        yield Cloud(mock_google)
 
 
 async def mount_and_configure(server, cloud):

@@ -13,20 +13,10 @@ CREATOR = "system:serviceaccount:caveau:caveau"
 LIST_PODS = {"apiGroups": [""], "resources": ["pods"], "verbs": ["list"]}
 
 
-@pytest.fixture(scope="module")
-def shared_api() -> Iterator[Api]:
-    with kubernetes_api() as fake_api:
-        yield fake_api
-
-
 @pytest.fixture
-def api(shared_api: Api) -> Api:
-    shared_api.down, shared_api.throttled_requests, shared_api.max_token_seconds = False, 0, 1 << 32
-    shared_api.request_log.clear()
-    shared_api.accounts.clear()
-    shared_api.objects.stored.clear()
-    shared_api.namespaces.clear()
-    return populate(shared_api)
+def api() -> Iterator[Api]:
+    with kubernetes_api() as fake_api:
+        yield populate(fake_api)
 
 
 def populate(api: Api) -> Api:

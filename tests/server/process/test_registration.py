@@ -20,25 +20,29 @@ from ..harness import Server
 POD = "secrets/caveau-0"
 
 
-@pytest.fixture(scope="module")
-def shared():
-    with kubernetes_api() as fake_api:
-        yield fake_api
+@pytest.fixture
+def fake_api():
+    with kubernetes_api() as running:
+        yield running
 
 
 @pytest.fixture
-def api(shared, tmp_path, monkeypatch) -> Api:
+def api(fake_api, tmp_path, monkeypatch) -> Api:
     """Return the fake API server, with the service account files and environment variables of a pod set up for it."""
-    shared.down, shared.pods = False, {POD: {"app": "caveau"}}
-    for name, text in (("ca.crt", shared.ca), ("token", shared.token("secrets", "caveau")), ("namespace", "secrets")):
+    fake_api.pods = {POD: {"app": "caveau"}}
+    for name, text in (
+        ("ca.crt", fake_api.ca),
+        ("token", fake_api.token("secrets", "caveau")),
+        ("namespace", "secrets"),
+    ):
         (tmp_path / name).write_text(text + "\n")
     monkeypatch.setattr(pod, "SERVICE_ACCOUNT_DIRECTORY", tmp_path)
-    host, port = shared.address.removeprefix("https://").split(":")
+    host, port = fake_api.address.removeprefix("https://").split(":")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", host)
     monkeypatch.setenv("KUBERNETES_SERVICE_PORT", port)
     monkeypatch.setattr(registration, "_POLL_INTERVAL_SECONDS", 0.005)
     monkeypatch.setattr(registration, "_RETRY_SECONDS", (0.005, 0.01))
-    return shared
+    return fake_api
 
 
 def labels(api: Api) -> dict[str, str]:

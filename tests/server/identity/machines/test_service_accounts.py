@@ -16,7 +16,7 @@ from caveau.tests.server.identity.machines.test_routes import token_without
 WEB = "identity/machine/web"
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture
 def cluster():
     with kubernetes_api() as api:
         yield api
