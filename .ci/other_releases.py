@@ -95,7 +95,7 @@ def main(*kinds: str) -> int:
             if not new_versions:
                 continue
             tested |= new_versions
-            command = [sys.executable, "-m", "pytest", "-q", "-n", "4", *TESTS]
+            command = [ROOT / "scripts/test", "all", *TESTS]
             if subprocess.run(command, cwd=ROOT, env=os.environ | {"PYTHONPATH": str(target)}).returncode:
                 print(f"TESTS FAIL WITH THE {kind.upper()} RELEASES: {names}.", flush=True)
                 failed = True

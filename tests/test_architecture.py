@@ -13,7 +13,7 @@ from pathlib import Path
 import caveau
 import pytest
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("common", "framework", "clouds", "storage", "engines", "auth", "server", "cli", "agent", "delivery", "lab")

@@ -19,8 +19,6 @@ import pytest
 from caveau.testing import Server
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = pytest.mark.heavy
-
 STUBS = Path(mypy.__file__).parent / "typeshed" / "stdlib"
 MODULES = "errno", "fcntl", "mmap", "os", "resource", "select", "signal", "socket", "time"
 

@@ -30,8 +30,6 @@ from caveau.tests.support.tools import find, require, require_namespaces
 from caveau.tests.support.waiting import until
 from caveau.version import RELEASE
 
-pytestmark = pytest.mark.heavy
-
 ROOT = Path(caveau.__file__).parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())
 EXTRAS = PROJECT["project"]["optional-dependencies"]

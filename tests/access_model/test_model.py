@@ -12,8 +12,6 @@ from caveau.tests.access_model.adversary import TACTICS
 from caveau.tests.access_model.machine import Search
 from caveau.tests.access_model.run import describe, replay
 
-pytestmark = pytest.mark.heavy
-
 
 def _assert_no_violations(search):
     assert search.counts["steps"]

@@ -18,8 +18,6 @@ from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 vault {{ address = "{address}" }}
 auto_auth {{

@@ -17,8 +17,6 @@ from caveau.tests.agent.conftest import Home
 from caveau.tests.agent.test_proxy import proxy, send_request
 from caveau.tests.support.waiting import TIMEOUT_SECONDS, until
 
-pytestmark = pytest.mark.heavy
-
 CACHE = "cache {\nuse_auto_auth_token = true\ncache_static_secrets = true\n%s\n}"
 SECRET = "/v1/secret/data/app"
 

@@ -17,8 +17,6 @@ from caveau.tests.agent.conftest import Home, run_process
 from caveau.tests.support.peers import bao_binary, clean_environment
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 vault {{ address = "{address}" }}
 auto_auth {{

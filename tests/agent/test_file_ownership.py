@@ -10,8 +10,6 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = pytest.mark.heavy
-
 NOBODY = 65534
 PR_CAPBSET_DROP, CAP_CHOWN = 24, 0
 

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_a_denylist_pattern(api, tmp_path):

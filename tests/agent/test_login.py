@@ -33,8 +33,6 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 vault {{ address = "{address}" }}
 auto_auth {{

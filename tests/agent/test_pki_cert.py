@@ -11,8 +11,6 @@ from cryptography import x509
 
 from .test_rendering import make_config
 
-pytestmark = pytest.mark.heavy
-
 
 class Template:
     """Renders the certificates and keys of several calls to one file."""

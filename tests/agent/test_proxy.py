@@ -26,8 +26,6 @@ from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import eventually, until
 from hvac.exceptions import Forbidden, InvalidRequest
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 vault {{
   address = "{address}"

@@ -10,8 +10,6 @@ import requests
 from caveau.tests.support.peers import CAVEAU, clean_environment, free_port
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 SECRET = "cubbyhole/a"
 
 

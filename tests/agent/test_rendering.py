@@ -29,8 +29,6 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat, load_pem_private_key, pkcs12
 
-pytestmark = pytest.mark.heavy
-
 HEAD = """
 vault {{ address = "{address}" }}
 auto_auth {{

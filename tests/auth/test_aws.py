@@ -22,8 +22,6 @@ from caveau.tests.support.tools import require
 from .amazon import ACCOUNT, ENVIRONMENT, REGION, aws, iam_login_params
 from .loopback import only_loopback
 
-pytestmark = pytest.mark.heavy
-
 MOUNT = "auth/aws/"
 
 

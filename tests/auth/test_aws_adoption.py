@@ -15,8 +15,6 @@ from .adopted import renew
 from .amazon import ACCOUNT, REGION, iam_login_params
 from .test_aws import amazon, login  # noqa: F401
 
-pytestmark = pytest.mark.heavy
-
 KEY = "the-key-of-the-role"
 LATER, BEFORE, NEVER = "2100-01-01T00:00:00Z", "2026-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
 EC2 = {"role_id": "2", "auth_type": "ec2", "bound_ami_id_list": ["ami-1"], "role_tag": "Vault", "hmac_key": KEY,

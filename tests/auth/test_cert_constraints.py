@@ -12,7 +12,7 @@ from caveau.tests.support.peers import caveau_server, free_port
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_client_certificates(tmp_path):

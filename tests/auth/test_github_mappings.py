@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def write_and_read_mapping(api, mapping):
     api.write("sys/auth/github", {"type": "github"})

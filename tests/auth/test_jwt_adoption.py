@@ -12,8 +12,6 @@ from caveau.tests.support.tools import needs_cel
 from .adopted import renew
 from .test_jwt import pem, token
 
-pytestmark = pytest.mark.heavy
-
 SECOND = 10**9
 CONFIG = {"jwt_validation_pubkeys": [pem()], "bound_issuer": "https://issuer", "default_role": "ci",
           "oidc_client_secret": "", "provider_config": {}, "namespace_in_state": True}  # fmt: skip

@@ -11,7 +11,7 @@ from caveau.tests.restrictions.web_tokens import CALLBACK, Provider
 from caveau.tests.storage.seals.fake_kms import serve_json
 from caveau.tests.support.rsa_keys import RSA
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_claims(api):

@@ -7,8 +7,6 @@ from caveau.tests.auth.kubernetes_api import REVIEWER, kubernetes_api
 from caveau.tests.auth.test_kubernetes import OTHER_RSA
 from caveau.tests.auth.test_kubernetes_renewal import GET_ACCOUNTS, WEB
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def cluster():

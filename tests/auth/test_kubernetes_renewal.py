@@ -14,8 +14,6 @@ from caveau.tests.support.waiting import eventually, until
 from . import adopted
 from .kubernetes_api import REVIEWER, kubernetes_api
 
-pytestmark = pytest.mark.heavy
-
 WEB = "system:serviceaccount:shop:web"
 UNCHECKED = "auth/kubernetes/ renews tokens without checking their service accounts"
 GET_ACCOUNTS = {"apiGroups": [""], "resources": ["serviceaccounts"], "verbs": ["get"]}

@@ -3,7 +3,7 @@
 import pytest
 from caveau.tests.auth.directory import GROUPS, PEOPLE, active_directory
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

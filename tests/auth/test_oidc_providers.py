@@ -11,8 +11,6 @@ from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.server.harness import Server
 from caveau.tests.support.rsa_keys import RSA
 
-pytestmark = pytest.mark.heavy
-
 CALLBACK = "http://localhost:8250/oidc/callback"
 USERINFO = StubResponse(200, {"sub": "ann", "groups": ["family"]})
 INVALID_CLIENT = StubResponse(401, {"error": "invalid_client"})

@@ -16,8 +16,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 MOUNT = "auth/okta/"
 API_TOKEN = "hush-api"
 NAME = "ann@house.example"

@@ -5,8 +5,6 @@ from caveau.tests.auth.test_okta import NAME, okta  # noqa: F401
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def api(okta, tmp_path, monkeypatch):  # noqa: F811

@@ -23,8 +23,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.storage.seals.fake_kms import ErrorResponse, serve_json
 from cryptography.hazmat.primitives import serialization
 
-pytestmark = pytest.mark.heavy
-
 MOUNT = "auth/jwt/"
 PRIVATE = OTHER.private_bytes(
     serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()

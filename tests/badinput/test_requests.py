@@ -11,8 +11,6 @@ from . import cases
 from .cases import Case
 from .wire import PeakMemory, RawResponse, exchange
 
-pytestmark = pytest.mark.heavy
-
 MIB = 2**20
 MAX_MEMORY_GROWTH_BYTES = 200 * MIB
 """The most that one malformed request may increase the server's memory use."""

@@ -2,10 +2,7 @@
 
 import subprocess
 
-import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
-
-pytestmark = pytest.mark.heavy
 
 
 def test_only_caveaus_completions_for_fish_are_removed(tmp_path):

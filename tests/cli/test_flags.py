@@ -7,8 +7,6 @@ from caveau.cli.flags import Flag, UsageError, misplaced_flags, parse
 from hypothesis import given
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 DECLARED = (
     Flag("format", "string", "", env="FORMAT"),
     Flag("force", "bool", "", aliases=("f",)),

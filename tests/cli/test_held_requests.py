@@ -15,8 +15,6 @@ from caveau.tests.cli.conftest import CommandResult
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, caveau_server
 
-pytestmark = pytest.mark.heavy
-
 _CAPABILITIES = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"]
 HELD = {"everything": [], "changes": ["create", "update", "patch", "delete"]}
 """The controlled capabilities. A command gets to its change only if the reads before it are allowed."""

@@ -19,8 +19,6 @@ from caveau.tests.support.waiting import until
 
 from .test_surface import COMMANDS
 
-pytestmark = pytest.mark.heavy
-
 RAFT_CONFIG = CAVEAU_CONFIG.replace('"sqlite"', '"raft"').replace("caveau.db", "data") + 'keep_deleted_for = "1h"'
 # Each line is "[EXIT CODE] COMMAND [< INPUT] => PATTERN". A named group in the pattern defines a {variable}.
 ADMINISTRATOR = r"""

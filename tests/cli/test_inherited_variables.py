@@ -7,7 +7,7 @@ import pytest
 from caveau.tests.server.audit.anomalies.entries import line
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 AGENT = """
 vault { address = "%s" }

@@ -11,8 +11,6 @@ import pytest
 from .conftest import Runner
 from .stub import StubResponse, serving
 
-pytestmark = pytest.mark.heavy
-
 COMMANDS = [
     "read a", "list a", "scan -detailed a", "write a b=c", "delete a", "patch a b=c", "unwrap x", "status",
     "version-history", "path-help a", "kv get a/b", "kv put a/b c=d", "kv patch a/b c=d", "kv list a",

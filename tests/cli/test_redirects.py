@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
-import pytest
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import CAVEAU, clean_environment
-
-pytestmark = pytest.mark.heavy
 
 
 def run(home, address, token, *arguments):

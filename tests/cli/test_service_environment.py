@@ -5,7 +5,7 @@ import sys
 import pytest
 from caveau.tests.cli.setup.machine import Machine
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 _FILES = {
     "/etc/systemd/system/caveau.service": "[Service]\nExecStart=/bin/true\nEnvironmentFile=/etc/%p/%N.%%N\n",

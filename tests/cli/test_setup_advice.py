@@ -7,7 +7,6 @@ import pytest
 from caveau.tests.support.peers import clean_environment
 
 
-@pytest.mark.heavy
 @pytest.mark.parametrize(("text", "flags"), [("storage {", ()), ("", ()), ("", ("-log-level=loud",))])
 def test_advice_follows_only_an_error_in_the_file(tmp_path, text, flags):
     for name in ("caveau.hcl", "ca.pem", "unseal.key"):

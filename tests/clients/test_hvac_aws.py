@@ -8,8 +8,6 @@ import pytest
 from ..auth.amazon import ENVIRONMENT, aws
 from ..auth.loopback import only_loopback
 
-pytestmark = pytest.mark.heavy
-
 POLICY = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "ec2:Describe*", "Resource": "*"}]}
 ARNS = ["arn:aws:iam::aws:policy/AmazonVPCReadOnlyAccess"]
 

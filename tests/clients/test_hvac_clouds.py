@@ -10,7 +10,7 @@ from ..auth.google import WEB, google
 from ..auth.loopback import only_loopback
 from ..auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 
-pytestmark = [pytest.mark.heavy, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]
+pytestmark = pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 
 
 @pytest.mark.filterwarnings("ignore:datetime.datetime.utcnow")  # in hvac

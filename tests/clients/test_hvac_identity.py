@@ -7,8 +7,6 @@ import pytest
 from caveau.tests.support.peers import Server
 from hvac.exceptions import Forbidden, InvalidPath, InvalidRequest
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def accessor(root: hvac.Client, name: str) -> str:

@@ -9,8 +9,6 @@ import pytest
 from caveau.tests.support.peers import Server, wait_for_kv_v2
 from hvac.exceptions import InvalidPath, InvalidRequest
 
-pytestmark = pytest.mark.end_to_end
-
 
 class TestV1:
     @pytest.fixture

@@ -9,8 +9,6 @@ import pytest
 from cryptography import x509
 from hvac.exceptions import InvalidRequest
 
-pytestmark = pytest.mark.end_to_end
-
 
 def load_certificate(text: str) -> x509.Certificate:
     return x509.load_pem_x509_certificate(text.encode())

@@ -12,8 +12,6 @@ from caveau.tests.auth import test_github, test_jwt, test_oidc, test_okta
 from caveau.tests.auth.kubernetes_api import kubernetes_api
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = pytest.mark.end_to_end
-
 github, okta, provider = test_github.github, test_okta.okta, test_oidc.provider  # fixtures
 only_caveau = pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 

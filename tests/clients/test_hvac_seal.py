@@ -11,8 +11,6 @@ import pytest
 from caveau.tests.support.peers import Server
 from hvac.exceptions import InvalidRequest, VaultDown, VaultError
 
-pytestmark = pytest.mark.end_to_end
-
 SHARES, THRESHOLD = 3, 2
 
 

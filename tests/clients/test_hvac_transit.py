@@ -8,7 +8,7 @@ import hvac
 import pytest
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PublicKey
 
-pytestmark = [pytest.mark.end_to_end, pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)]
+pytestmark = pytest.mark.parametrize("dev_server", ["caveau"], indirect=True)
 MESSAGE, OTHER_MESSAGE = b64encode(b"hello").decode(), b64encode(b"goodbye").decode()
 
 

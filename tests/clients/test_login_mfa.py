@@ -19,8 +19,6 @@ import pytest
 from caveau.framework.totp import Totp
 from caveau.tests.support.peers import Server, bao_binary, clean_environment
 
-pytestmark = pytest.mark.heavy
-
 TIMEOUT_SECONDS = 60.0  # seconds
 PROMPT = r":(\x1b\[0m)? "  # bao's is in colour
 

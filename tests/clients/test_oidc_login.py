@@ -18,8 +18,6 @@ from authlib.common.security import generate_token
 from authlib.integrations.base_client.errors import OAuthError
 from authlib.integrations.requests_client import OAuth2Session
 
-pytestmark = pytest.mark.heavy
-
 CALLBACK = "https://app.example/callback"
 
 

@@ -19,7 +19,7 @@ from caveau.tests.support.waiting import until
 
 from .conftest import run
 
-pytestmark = [pytest.mark.end_to_end, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 CONFIG = """
 storage "raft" {

@@ -11,7 +11,7 @@ from caveau.tests.support.openbao import PRODUCTS
 from caveau.tests.support.three import Node, three_node_cluster
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow, pytest.mark.own_client]
+pytestmark = [pytest.mark.slow, pytest.mark.own_client]
 
 
 @pytest.mark.peer

@@ -7,8 +7,6 @@ from botocore.session import Session
 from caveau.clouds.aws_hosts import PARTITIONS, get_partition, is_service_host, partition_of, regional_host
 from caveau.common.errors import InvalidRequest
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize("host", [
     "sts.amazonaws.com", "sts.eu-west-1.amazonaws.com", "sts-fips.us-east-1.api.aws", "sts.cn-north-1.amazonaws.com.cn",

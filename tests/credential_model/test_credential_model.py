@@ -13,7 +13,7 @@ from .failovers import Failovers, two_nodes
 from .services import ldap_service, postgresql_service, redis_service
 from .world import World
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer, pytest.mark.timing]
+pytestmark = [pytest.mark.peer, pytest.mark.timing]
 
 
 @pytest.fixture(scope="module")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import re
 
-import pytest
 import requests
 from caveau.framework import Context
 from caveau.server.access.logins.token_auth import TokenAuth
@@ -12,8 +11,6 @@ from caveau.server.mounts import plugins
 from caveau.server.wiring.engines import IdentityEngine, System
 from caveau.tests.differential import leniency
 from caveau.tests.support.peers import vault_server
-
-pytestmark = pytest.mark.heavy
 
 ENGINES = "aws azure consul database gcp kubernetes kv ldap nomad pki rabbitmq ssh totp transit"
 METHODS = "approle aws azure cert gcp github jwt kubernetes ldap okta radius userpass"

@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-import pytest
 from caveau.tests.differential.compare import Difference
 from caveau.tests.differential.intended import Intended
 from caveau.tests.differential.replay import Observation
 from caveau.tests.differential.report import Report, uncovered_operations
 from caveau.tests.differential.script import Case, load, parse, parse_request
 from caveau.tests.differential.sweep import ABSENT, declared, operations, sweep
-
-pytestmark = pytest.mark.heavy
 
 CASE = Case("area", "name", frozenset())
 

@@ -16,7 +16,7 @@ from caveau.lab.experiments.vocabulary import ACTIONS, CONDITIONS, DECLARATIONS,
 from caveau.lab.simulation.world import simulate_run
 from caveau.tests.docs.test_docs import ROOT, check_generated_section
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PAGE = "".join(page.read_text() for page in sorted((ROOT / "docs").glob("experiment*.md")))
 EXPERIMENTS = re.findall(r"^```text\n(.*?)^```$", PAGE, re.S | re.M)

@@ -9,8 +9,6 @@ from caveau.server.config.model import TelemetryConfig
 from caveau.server.sys import usage
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def listed():

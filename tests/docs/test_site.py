@@ -20,7 +20,7 @@ from caveau.tests.differential.sweep import ABSENT
 from caveau.tests.support.tools import require
 
 HERE = Path(__file__).parent
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

@@ -7,10 +7,6 @@ import re
 from functools import cache
 from pathlib import Path
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 ROOT = Path(__file__).parents[2]
 PACKAGES = (
     "agent", "cli", "framework", "server", "storage", "auth", "engines", "common", "delivery",

@@ -10,8 +10,6 @@ from caveau.framework.wire import LIMITS, SECONDS
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 
 class Key(Params):
     name: Annotated[str, Field("Name of the key.")]

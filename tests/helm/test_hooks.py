@@ -11,8 +11,6 @@ from caveau.tests.helm.rendered import ROOT, environment
 from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server_sealed, clean_environment
 from caveau.tests.support.tools import require
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def helm_test_passes(tmp_path):

@@ -17,8 +17,6 @@ from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.tools import require
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 FOLLOWER = FollowerTrace(0.005, 0.001, 0.0, 0.001)
 PARTS = CommitParts(network=0.004, disk=0.001, waiting=0.0001)
 COMMIT = asdict(
@@ -191,7 +189,6 @@ def test_comparing_reports_of_many_seeds(capsys, failover, tmp_path):
 
 
 @pytest.mark.slow
-@pytest.mark.end_to_end
 def test_an_experiment_on_real_nodes(capsys, failover, tmp_path):
     failover.write_text(
         "rtt = 10ms\nreaders = 1 on n3 every 20ms\nat 200ms for 300ms: pause n2\n"

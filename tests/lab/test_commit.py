@@ -12,8 +12,6 @@ from caveau.lab.load import Load
 from caveau.lab.replay import estimate_savings
 from caveau.lab.simulation.world import silenced_nodes, simulate_run
 
-pytestmark = pytest.mark.heavy
-
 SETUPS = {  # the part that dominates, and the settings with its duration left open
     "all disks": ("disk", "rtt = 2ms\ndisk-delay = {}ms"),
     "the followers' disks": ("disk", "rtt = 2ms\ndisk-delay followers = {}ms"),

@@ -7,8 +7,6 @@ import random
 import pytest
 from caveau.lab.comparison import compare, mann_whitney
 
-pytestmark = pytest.mark.heavy
-
 
 def test_matches_reference_values():
     """Exact values: 2 / C(10, 5), and the example of SciPy's mannwhitneyu."""

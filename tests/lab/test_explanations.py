@@ -11,8 +11,6 @@ from caveau.storage.raft.transport.messages import AppendEntries, RequestVote
 from caveau.tests.lab.simulation.test_statements import measured, report, simulate
 from caveau.tests.storage.raft.consensus.node import Node
 
-pytestmark = pytest.mark.heavy
-
 CASES = {
     "isolated follower": (
         "at 100ms for 4.3s: partition n3 | others; at 8s: end; writers = 0",

@@ -9,8 +9,6 @@ from caveau.lab.prediction import quantile
 from caveau.lab.study import QUICK, Effort, study
 from caveau.lab.table import study_rows
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.slow
 async def test_three_nodes_behind_links(tmp_path):

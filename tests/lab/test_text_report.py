@@ -13,8 +13,6 @@ from caveau.lab.shape import Site
 from caveau.lab.study import Findings, Forecast
 from caveau.lab.text_report import describe
 
-pytestmark = pytest.mark.heavy
-
 COMMIT = Commit(0.0051, 0.0001, 0.0, 0.0009, 0.0041, 0.0, 0.0049, 0.0009, 0.0, 0.004, 0.0009, 0.0002)
 LOADS = [
     Load(writers, 200.0 * writers, [0.0051], 0.009, [COMMIT], writers / 2, 0, Savings(0.00045, 0.002))

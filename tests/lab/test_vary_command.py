@@ -8,8 +8,6 @@ import json
 import pytest
 from caveau.cli.main import main
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def experiment(tmp_path):

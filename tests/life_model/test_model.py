@@ -3,7 +3,7 @@
 import pytest
 from caveau.tests.life_model.run import replay, transit_server
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 DAY = {"do": "wait", "days": 1}
 

@@ -66,7 +66,7 @@ def _select_tests(commit: str, modules: list[str]) -> list[Path]:
 def _run_pytest(runner: Runner, tests: list[Path], directory: str) -> None:
     sys.stdout.reconfigure(line_buffering=True)  # the process may be killed
     os.setsid()  # so that all descendants can be killed when the time is up
-    options = ["-qq", "--tb=short", "--capture=sys", "-pno:cacheprovider", "-pno:schemathesis"]
+    options = ["-qq", "--tb=short", "--capture=sys", "-pno:cacheprovider"]
     temporary_files = [f"--basetemp={directory}/t", "-otmp_path_retention_policy=failed"]
     sys.exit(pytest.main([*options, *temporary_files, *map(str, tests)], plugins=[runner]))
 

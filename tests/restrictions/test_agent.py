@@ -9,7 +9,7 @@ from caveau.server.config.directives import directives
 from caveau.tests.support.forked import Forked
 from caveau.tests.support.peers import clean_environment
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 AUTO_AUTH = """
 vault { address = "$ADDRESS" }

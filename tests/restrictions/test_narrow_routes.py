@@ -11,7 +11,7 @@ import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server, vault_server
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer, pytest.mark.slow]
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 ENGINES = "aws azure consul database gcp kubernetes kv ldap nomad pki rabbitmq ssh totp transit"
 AUTH_METHODS = "approle aws azure cert gcp github jwt kubernetes ldap okta radius userpass"

@@ -16,8 +16,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
-pytestmark = pytest.mark.heavy
-
 HOOK, CLIENT = "sys/events/webhooks/chat", "identity/oidc/client/app"
 NOWHERE = f"http://{REFUSING_ADDRESS}"
 ADVICE = {"X-Caveau-Advice": "true"}

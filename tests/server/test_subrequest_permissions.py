@@ -28,8 +28,6 @@ from caveau.server.apply.exporter import Exporter
 from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 EXAMPLES = int(os.environ.get("CAVEAU_GATE_EXAMPLES", "40"))
 SEED = int(os.environ.get("CAVEAU_SEED", "1"))
 

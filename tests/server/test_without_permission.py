@@ -13,8 +13,6 @@ from caveau.server.access.requests.request import ParentRequest
 from caveau.server.mounts import plugins
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 ENGINES = tuple(name for name in plugins.installed("secret") if name != "cubbyhole")  # reads files
 AUTH_METHODS = tuple(plugins.installed("auth"))
 

@@ -11,7 +11,7 @@ from caveau.server.cluster import certificates
 from . import servers
 from .clock_jumps import DURATION_SECONDS, ClockJumpSearch
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def search(folder, **options):

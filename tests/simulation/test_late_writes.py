@@ -11,7 +11,7 @@ from caveau.server.cluster.late_writes import LateWriteGuard
 from .late_writes import LateWriteSearch
 from .servers import three_servers
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def search(folder, faults):

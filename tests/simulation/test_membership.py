@@ -17,7 +17,7 @@ from caveau.storage.raft.transport.gatekeeper import Gatekeeper
 from .membership import MembershipSearch, Violation
 from .servers import three_servers
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def search(folder, steps):

@@ -13,7 +13,7 @@ from caveau.tests.support.waiting import eventually
 
 from .servers import poll, three_servers
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 def problems_of(node):

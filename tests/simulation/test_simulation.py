@@ -15,8 +15,6 @@ from .plugin import also_real
 from .simulation import Simulation
 from .timeline import recording
 
-pytestmark = pytest.mark.heavy
-
 
 async def fail_over(directory):
     async with cluster(directory, "a", "b", "c") as three:

@@ -6,8 +6,6 @@ import tracemalloc
 import pytest
 from caveau.storage.cache import MISSING, Cache, unchanged
 
-pytestmark = pytest.mark.heavy
-
 
 def test_a_cached_absence_differs_from_a_miss() -> None:
     cache = Cache(1 << 20)

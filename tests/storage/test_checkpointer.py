@@ -21,8 +21,6 @@ from caveau.storage.raft.state_machine.base import to_updates
 from caveau.storage.raft.state_machine.sqlite import SqliteStateMachine
 from caveau.storage.sqlite import SqliteStore
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def started_checkpoints(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[list[tuple[int, int]]]:

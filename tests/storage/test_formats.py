@@ -22,8 +22,6 @@ from caveau.tests.support.postgresql import Cluster
 
 from .formats.content import KINDS, Client
 
-pytestmark = [pytest.mark.heavy, pytest.mark.end_to_end]
-
 FORMATS = Path(__file__).parent / "formats"
 Options = dict[str, str]
 

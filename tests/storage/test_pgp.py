@@ -15,8 +15,6 @@ from caveau.storage.pgp import PgpKey, check_cost, parse_keys
 from caveau.tests.support.tools import require
 from pysequoia import Tsk
 
-pytestmark = pytest.mark.heavy
-
 
 @contextlib.contextmanager
 def keyring(home: Path) -> Iterator[None]:

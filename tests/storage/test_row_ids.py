@@ -15,8 +15,6 @@ from caveau.storage.row_ids import use_random_ids
 from caveau.storage.sqlite import SqliteStore
 from caveau.tests.storage.repair.stores import overwrite, write_sqlite
 
-pytestmark = pytest.mark.heavy
-
 OLD, A, B, NEW = (letter * 850 for letter in (b"o", b"a", b"b", b"n"))
 
 

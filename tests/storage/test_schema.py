@@ -15,8 +15,6 @@ import pytest
 from caveau.storage.schema import FORMAT, convert, version
 from caveau.storage.sqlite import SqliteStore
 
-pytestmark = pytest.mark.heavy
-
 FORMAT_1 = """
 PRAGMA journal_mode = WAL;
 CREATE TABLE kv (k TEXT PRIMARY KEY, v BLOB NOT NULL) WITHOUT ROWID;

@@ -4,14 +4,11 @@ from __future__ import annotations
 
 import tracemalloc
 
-import pytest
 from caveau.storage.barrier import Barrier
 from caveau.storage.scrub import Scrub
 
 from .test_barrier import NOW, ROOT_KEY
 from .test_sqlite import open_store
-
-pytestmark = pytest.mark.heavy
 
 ENTRY_BYTES = 2 << 20
 

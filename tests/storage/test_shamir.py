@@ -10,8 +10,6 @@ from caveau.storage.shamir import _invert, _scale, combine, split
 from hypothesis import given
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 
 def test_field_is_the_one_of_aes() -> None:
     # FIPS 197 section 4.2: {57} * {83} = {c1}, {57} * {13} = {fe}

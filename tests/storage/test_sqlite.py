@@ -19,8 +19,6 @@ from caveau.storage.sqlite import SqliteStore
 from .conformance import Conformance
 from .full_disk import file_size_limit
 
-pytestmark = pytest.mark.heavy
-
 
 @asynccontextmanager
 async def open_store(path: Path) -> AsyncIterator[SqliteStore]:

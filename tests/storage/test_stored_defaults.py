@@ -15,8 +15,6 @@ from caveau.tests.server.harness import Server
 
 from .test_stored_fields import stored_records
 
-pytestmark = [pytest.mark.heavy, pytest.mark.end_to_end]
-
 PINNED = Path(__file__).with_name("stored_defaults.json")
 """The default of each field, by class. Add lines to it, and remove those of deleted classes, but never change one."""
 

@@ -14,7 +14,6 @@ from types import ModuleType
 from typing import Any
 
 import caveau
-import pytest
 from caveau.common.host.optional_packages import MissingExtra
 from caveau.engines.kv.records import Secret
 from caveau.framework import Params
@@ -23,8 +22,6 @@ from caveau.server.access.requests.control_group import Approval, Factor
 from caveau.server.access.requests.quotas import KINDS as QUOTAS
 from caveau.server.identity.store.mfa_records import METHOD_TYPES as METHODS
 from caveau.tests.support.released import NEWEST, installed
-
-pytestmark = [pytest.mark.heavy, pytest.mark.end_to_end]
 
 ROOT = Path(caveau.__file__).parent
 FOLDERS = ("auth", "engines", "framework", "server", "storage")

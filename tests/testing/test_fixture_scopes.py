@@ -8,8 +8,6 @@ import sys
 import pytest
 from caveau.tests.support.peers import clean_environment
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def run_pytest(tmp_path):

@@ -14,7 +14,7 @@ from caveau.tests.support.databases import run_process
 from caveau.tests.support.tools import find
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PATH = "database/creds/app"
 USERS = [{"username": "first"}, {"username": "second"}]

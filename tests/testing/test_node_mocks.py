@@ -9,9 +9,6 @@ import pytest
 from caveau import testing
 from caveau.tests.support.tools import require
 
-pytestmark = pytest.mark.heavy
-
-
 STRICT_NODE_SUITE = """
 import { test } from "node:test";
 import { caveau } from "%s";

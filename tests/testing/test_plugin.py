@@ -16,8 +16,6 @@ import pytest
 from caveau.testing import Server, UnusedFaultWarning
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 SECRET = {"password": "x"}
 
 

@@ -14,8 +14,6 @@ from caveau.testing import Server
 from caveau.tests.support import peers
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.end_to_end
-
 CALLBACK = "http://localhost:8250/oidc/callback"
 CONTROL_REQUESTS = [
     *[("POST", action) for action in ("unseal", "fail", "failover", "auth/kubernetes", "auth/jwt", "auth/oidc")],

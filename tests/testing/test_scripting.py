@@ -14,8 +14,6 @@ from caveau.testing import Server, UnusedFaultWarning
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 ORDER = {"data": {"id": "7"}}
 
 

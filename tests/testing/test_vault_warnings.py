@@ -16,8 +16,6 @@ from caveau.tests.support.peers import caveau_server as dev_server
 from caveau.tests.support.peers import caveau_server_sealed, clean_environment
 from caveau.tests.support.tools import require
 
-pytestmark = pytest.mark.heavy
-
 MISTAKE = {"policies": ["default"], "ttl": 1800.0}
 LINE = "Vault would reject POST auth/token/create: ttl must be whole seconds or have a unit, and not be a float"
 

@@ -12,8 +12,6 @@ from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.support.released import V0_3, command
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.slow
 def test_revocations_survive_an_upgrade(tmp_path):

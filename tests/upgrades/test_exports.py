@@ -11,7 +11,7 @@ from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
 from caveau.tests.support.released import V0_8, command
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PASSWORD = {"password": "secret"}
 

@@ -21,8 +21,6 @@ from caveau.server.seal.init import initialize
 from caveau.tests.server.harness import Server
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 SAMPLES = Path(__file__).with_name("plugins")
 ENTRY_POINTS = """
 [caveau.engines]

@@ -13,8 +13,6 @@ from caveau.tests.support.peers import CAVEAU, CAVEAU_CONFIG, server_at
 from caveau.tests.support.released import python
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 RULE = 'path "cubbyhole/{{identity.entity.metadata.team}}/key" { capabilities = ["read"] }'
 SLASHES = "allow_slashes_in_identity_templates"
 OLD, NEW, OTHER = (f"1.21.0+caveau.0.1.0+g{commit}" for commit in ("8a6bddba", "c20ecf6a", "12345678"))

@@ -11,7 +11,6 @@ from caveau.tests.delivery.sync.conftest import host as host
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.released import V0_7, command
 
-pytestmark = pytest.mark.heavy
 KEY, FIELD = Path("keys/pw"), ("-field=PW", "secret/nas/app")
 
 

@@ -10,7 +10,6 @@ from caveau.tests.support.released import V0_2, V0_3
 from caveau.tests.support.waiting import until
 from caveau.tests.support.webhooks import HOOK, receives, watch
 
-pytestmark = pytest.mark.heavy
 STORAGE = 'storage "sqlite" { path = "$HOME/data.db" }'
 ACCOUNTS = {"userpass": "auth/userpass/users/ann", "approle": "auth/approle/role/app"}
 

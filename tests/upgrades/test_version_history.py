@@ -8,7 +8,7 @@ from caveau.tests.support.installation import FILE_STORAGE, Installation
 from caveau.tests.support.released import V0_9
 from caveau.version import RELEASE
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.long

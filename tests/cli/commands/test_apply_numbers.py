@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def applied_value(api, cli, tmp_path, text):
     (tmp_path / "home.yaml").write_text(f"secret/router:\n  value: {text}\n")

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import subprocess
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def test_an_exported_file_runs_no_command(api, cli, tmp_path):
     api.write("secret/data/app", {"data": {"A": "a[$(>marker)]", "OPTIND": "A"}})

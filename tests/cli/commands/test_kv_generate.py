@@ -5,8 +5,6 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def write(api, tmp_path):

@@ -7,8 +7,6 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = pytest.mark.heavy
-
 FILES = {
     "sops": "PASSWORD=ENC[AES256_GCM,data:YQ==,type:str]\nsops_mac=ENC[AES256_GCM,data:YQ==,type:str]\n",
     "kubernetes": "apiVersion: v1\nkind: Secret\ndata:\n  password: YQ==\n",

@@ -14,7 +14,7 @@ from caveau.framework.totp import Totp
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server_sealed
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 RECOVERY_CODE = r"(?m)^  (\w{4}-\w{4}-\w{4}-\w{4})$"
 

@@ -11,8 +11,6 @@ from caveau.cli import terminal
 from caveau.tests.common.logs.test_logs import _restore  # noqa: F401  # the command sets up the log of this process
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def old():

@@ -23,8 +23,6 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ..copying.mounts import copy_one_mount
 
-pytestmark = pytest.mark.heavy
-
 NAMESPACES = count()
 
 

@@ -3,11 +3,8 @@
 import json
 import re
 
-import pytest
 from caveau.cli import terminal
 from caveau.tests.support.peers import caveau_server_sealed
-
-pytestmark = pytest.mark.heavy
 
 
 def test_a_lockdown_succeeds_only_with_the_new_shares(caveau, monkeypatch, capsys):

@@ -10,8 +10,6 @@ from caveau.storage.raft.driver import Driver
 from caveau.storage.raft.interface import Server
 from caveau.storage.raft.repair import force, inspect
 
-pytestmark = pytest.mark.heavy
-
 MEMBERS = [Server(name, f"127.0.0.1:{port}") for name, port in (("a", 8201), ("b", 8211), ("c", 8221))]
 
 

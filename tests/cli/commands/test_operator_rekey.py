@@ -17,7 +17,7 @@ import pytest
 from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server_sealed
 from caveau.tests.support.tools import find
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 STATIC_SEAL = f'seal "static" {{\n current_key_id = "1"\n current_key = "{"ab" * 32}"\n}}'
 

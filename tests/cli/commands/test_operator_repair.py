@@ -12,8 +12,6 @@ from caveau.tests.storage.repair.stores import ALONE, overwrite, write_raft
 from caveau.tests.support.peers import CAVEAU, free_port, server_at
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 storage "%s" { path = "$HOME/data" }
 seal "static" {

@@ -13,8 +13,6 @@ from caveau.storage.sqlite_wal import read_only
 from caveau.tests.server.repair.stopped.test_keys import auto_unseal_server, is_accepted
 from caveau.tests.storage.repair.stores import overwrite, write_sqlite
 
-pytestmark = pytest.mark.heavy
-
 CONFIG = """
 storage "sqlite" { path = "%s" }
 seal "static" {

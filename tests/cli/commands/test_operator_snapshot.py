@@ -27,8 +27,6 @@ from caveau.tests.support.peers import caveau_server_sealed
 from ...server.snapshots.snapshotting import on_disk, put, save
 from ..stub import StubResponse, serving
 
-pytestmark = pytest.mark.heavy
-
 
 class Files(NamedTuple):
     older: Path

@@ -21,8 +21,6 @@ from caveau.tests.support.peers import caveau_server_sealed
 from ...server.damaging import damage
 from ...server.snapshots.snapshotting import KINDS, on_disk, put, save
 
-pytestmark = pytest.mark.heavy
-
 NAME = "kv-v2/family/wifi, version 1"
 
 

@@ -8,7 +8,7 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

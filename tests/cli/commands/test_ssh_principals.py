@@ -5,7 +5,7 @@ import getpass
 import pytest
 from cryptography.hazmat.primitives.serialization import load_ssh_public_identity
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

@@ -12,7 +12,7 @@ from caveau.framework.totp import Totp
 from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(scope="module")

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def test_revoking_sessions_succeeds_only_if_the_user_is_logged_out(api, cli):
     api.policy("desk", {"identity/entity/*": ["read", "update"]})

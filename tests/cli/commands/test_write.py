@@ -8,8 +8,6 @@ import pytest
 from caveau.tests.cli.conftest import Runner
 from caveau.tests.support.peers import REFUSING_ADDRESS, Server, caveau_server
 
-pytestmark = pytest.mark.heavy
-
 SETTINGS = "auth/ldap/config", f"url=ldap://{REFUSING_ADDRESS}"
 
 

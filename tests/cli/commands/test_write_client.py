@@ -19,8 +19,6 @@ from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.tools import find
 
-pytestmark = pytest.mark.heavy
-
 # The modules that may import a library, for an option that needs it or with a fallback.
 LIBRARY_USERS = {
     "bcrypt": "agent.template.sprig_encoding",

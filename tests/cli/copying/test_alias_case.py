@@ -8,7 +8,7 @@ from caveau.tests.support.peers import bao_server, caveau_server
 
 from .test_login_mfa import connect  # noqa: F401
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 CHOICES = {"open": None, "exact": True, "loose": False}
 

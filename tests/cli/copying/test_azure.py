@@ -5,7 +5,6 @@ OpenBao has neither, so the source is another namespace of Caveau, and Vault's r
 
 from __future__ import annotations
 
-import pytest
 from caveau.cli.client import Client, response_data
 from caveau.cli.client_settings import Settings
 from caveau.cli.copying.servers import ServerPair
@@ -15,8 +14,6 @@ from caveau.tests.engines.azure.conftest import ROLES
 from caveau.tests.support.peers import caveau_server
 
 from .mounts import copy_one_mount
-
-pytestmark = pytest.mark.heavy
 
 
 def test_configuration_and_roles_are_copied(monkeypatch):

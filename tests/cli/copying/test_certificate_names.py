@@ -8,7 +8,7 @@ from caveau.tests.support.peers import caveau_server
 
 from .test_login_mfa import connect  # noqa: F401
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.mark.parametrize("how", ["copy", "export"])

@@ -13,7 +13,7 @@ from caveau.cli.transport import parse_address
 from caveau.tests.support.peers import bao_server, caveau_server
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer, pytest.mark.slow]
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 NAMESPACES = count()
 DENY = 'path "secret/*" { capabilities = ["deny"] }'

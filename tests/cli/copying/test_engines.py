@@ -20,8 +20,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server
 
 from .mounts import copy_one_mount
 
-pytestmark = pytest.mark.heavy
-
 
 class FakeVault(Client):
     """A fake client that returns canned Vault responses by path, and describes the same API as ``new``."""

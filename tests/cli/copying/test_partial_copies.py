@@ -8,7 +8,7 @@ import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PASSWORD = {"password": "secret"}
 

@@ -25,7 +25,7 @@ from caveau.tests.support.waiting import until
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding, load_pem_private_key
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 LISTENERS = """
 listener "tcp" {{

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import subprocess
 
-import pytest
 from caveau.tests.cli.machines import test_command as test_machine
 from caveau.tests.support.api import Api
 from caveau.tests.support.machines import add
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = pytest.mark.heavy
 site = test_machine.site
 
 

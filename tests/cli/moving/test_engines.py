@@ -13,7 +13,7 @@ from caveau.tests.support.released import V0_9, command
 
 from .engines import Engines, attempt, read
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer, pytest.mark.slow]
+pytestmark = [pytest.mark.peer, pytest.mark.slow]
 
 RAW_STORAGE = "raw_storage_endpoint = true\n"
 KINDS = ("caveau", "vault", "bao", "home")

@@ -10,7 +10,7 @@ from caveau.tests.support.released import V0_8, command
 
 from .trial import Trial
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 SEEDS = [0, *(pytest.param(seed, marks=pytest.mark.long) for seed in range(1, 8))]
 

@@ -10,8 +10,6 @@ from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.engines.aws.conftest import POLICY
 from caveau.tests.engines.aws.strict import StrictIam
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(autouse=True, scope="module")
 def loopback():

@@ -7,8 +7,6 @@ from caveau.tests.auth.amazon import ENVIRONMENT
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, RESOURCE, TENANT, azure
 
-pytestmark = pytest.mark.heavy
-
 MACHINES = "/subscriptions/sub-1/resourceGroups/shop/providers/Microsoft.Compute/virtualMachines"
 
 

@@ -14,8 +14,6 @@ from caveau.common.errors import InvalidRequest
 from caveau.tests.clouds.conftest import FakeHttpClient
 from caveau.tests.storage.seals.fake_kms import serve_json
 
-pytestmark = pytest.mark.heavy
-
 TOKEN = {"access_token": "ya29.x", "expires_in": 3599}
 
 

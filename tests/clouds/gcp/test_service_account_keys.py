@@ -8,8 +8,6 @@ from caveau.tests.auth.google import SERVER, WEB, google
 from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.storage.seals.fake_kms import ErrorResponse
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(autouse=True, scope="module")
 def loopback():

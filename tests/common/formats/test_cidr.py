@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from caveau.common.formats.cidr import address_in, within
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize(
     ("cidrs", "blocks", "inside"),

@@ -9,8 +9,6 @@ import weakref
 import pytest
 from caveau.common.host import memory
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(autouse=True)
 def collector(monkeypatch):

@@ -5,10 +5,6 @@ from __future__ import annotations
 import subprocess
 import sys
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 PACKAGES = ("asyncpg", "botocore", "cassandra", "ldap3", "msal", "pymongo", "pymysql", "pyrad", "redis")
 SCRIPT = f"""
 import pkgutil, sys

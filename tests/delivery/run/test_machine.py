@@ -19,8 +19,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server, clean_en
 from caveau.tests.support.tools import find
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 PASSWORD = 'it\'s "q" $HOME ${X} #c `id` \\n\\\nsecond é '
 PRINT = "-secret=secret/app", "--", "printenv", "PW"
 

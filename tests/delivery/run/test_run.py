@@ -6,13 +6,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from caveau.testing import Server
 from caveau.tests.agent.conftest import Home, run_process
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import until
-
-pytestmark = pytest.mark.end_to_end
 
 SCRIPT = """
 import os, signal, sys, time

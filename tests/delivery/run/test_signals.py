@@ -14,7 +14,6 @@ import pytest
 from caveau.tests.support.peers import clean_environment
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
 both_commands = pytest.mark.parametrize("command", ["exec", "run"])
 
 REPORTS_SIGNALS = """

@@ -13,7 +13,6 @@ import pytest
 from caveau.tests.delivery.sync.conftest import PROJECT, files_with, runs
 from caveau.tests.support.tools import require, require_namespaces
 
-pytestmark = pytest.mark.heavy
 ENV = Path(".env")
 
 

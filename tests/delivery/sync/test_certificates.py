@@ -19,8 +19,6 @@ from caveau.tests.delivery.sync.test_interruptions import KILLED_SYNC
 from caveau.tests.support.installation import RAFT, Nodes
 from cryptography import x509
 
-pytestmark = pytest.mark.heavy
-
 WIKI = "wiki.home.arpa"
 ADD = "add", f"-certificate={WIKI}", "-command=sh -c 'echo >>runs'"
 

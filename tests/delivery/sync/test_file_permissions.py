@@ -9,7 +9,7 @@ import pytest
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.tools import require_namespaces
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 OTHER_USER = 4242
 
 

@@ -25,7 +25,6 @@ from caveau.tests.delivery.sync.conftest import files_with, runs
 from caveau.tests.support import released
 from caveau.tests.support.tools import require, require_namespaces
 
-pytestmark = pytest.mark.heavy
 site, certificate = test_machine.site, conftest.certificate
 ENV = Path(".env")
 

@@ -7,8 +7,6 @@ from pathlib import Path
 
 import pytest
 
-pytestmark = pytest.mark.heavy
-
 TABLE = '[[file]]\npath = ".env"\nsecret = "secret/nas/app"\n'
 
 

@@ -10,12 +10,9 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
 from caveau.tests.agent.conftest import run_process
 from caveau.tests.delivery.sync.conftest import PROJECT, files_with, runs
 from caveau.tests.support.waiting import until
-
-pytestmark = pytest.mark.heavy
 
 KILLED_SYNC = """
 import itertools, os, subprocess, sys
@@ -54,7 +51,6 @@ def test_a_kill_at_any_step_is_repaired_even_without_the_server(host):
     assert replaced == {0, 1, 2, 3}
 
 
-@pytest.mark.end_to_end
 def test_the_command_waits_until_every_file_is_renamed(host, monkeypatch):
     def replace(source, destination, replace=os.replace, **options):
         if destination == "app.conf":

@@ -10,7 +10,6 @@ import pytest
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.tools import require_namespaces
 
-pytestmark = pytest.mark.heavy
 OTHER_USER = 4242
 KEY, FIELD = Path("keys/pw"), ("-field=PW", "secret/nas/app")
 

@@ -16,8 +16,6 @@ from caveau.delivery.sync.passes import Syncer
 from caveau.delivery.sync.state import Record
 from caveau.tests.delivery.sync.conftest import PROJECT, files_with, runs
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(autouse=True)
 def _project(host):

@@ -9,8 +9,6 @@ from pathlib import Path
 import pytest
 from caveau.tests.support.peers import CAVEAU
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def sync(host):

@@ -12,8 +12,6 @@ from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 from caveau.tests.server.leaking import lock_down
 from caveau.tests.support.problems import appears, clears
 
-pytestmark = pytest.mark.heavy
-
 
 async def test_the_configuration_is_shown_without_its_secret(engine):
     config = await engine("read", "config/root")

@@ -11,8 +11,6 @@ from caveau.common.errors import InvalidRequest
 from caveau.tests.auth.amazon import ACCOUNT
 from caveau.tests.engines.aws.conftest import MANAGED, POLICY
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def group(engine):

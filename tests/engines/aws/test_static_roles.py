@@ -10,8 +10,6 @@ from caveau.common.clock import rfc3339
 from caveau.common.errors import InvalidRequest, NotFound
 from caveau.tests.support.problems import appears, clears
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 async def user(engine):

@@ -11,8 +11,6 @@ from caveau.tests.auth.microsoft_graph import error
 from caveau.tests.engines.azure.conftest import build_harness
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 
 class Crash:
     """A hook that simulates a server crash at the change with index ``number``.

@@ -6,9 +6,6 @@ import pytest
 from caveau.tests.support.database_engine import save_connection
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
-pytestmark = pytest.mark.heavy
-
-
 DATABASE_OPTIONS = pytest.mark.parametrize(("plugin", "url", "restricting", "harmless"), [
     ("mongodb", f"mongodb://a:b@{REFUSING_ADDRESS}/?", "tls=1", "ssl=False&connect=direct"),
     ("mssql", f"sqlserver://a:b@{REFUSING_ADDRESS}?", "serverCertificate=db.pem", "failoverpartner=other"),

@@ -11,8 +11,6 @@ from caveau.tests.engines.database.servers.test_elasticsearch import CREATE, dat
 from caveau.tests.support.database_engine import configure, revoke
 from caveau.tests.support.tools import require
 
-pytestmark = pytest.mark.heavy
-
 
 def offboard(api, user):
     report = api.write(f"identity/entity/id/{user['entity_id']}/offboard").data

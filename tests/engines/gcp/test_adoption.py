@@ -14,8 +14,6 @@ from caveau.tests.support.adopting import adopt_mount
 
 from .conftest import BINDINGS, PROJECT, SERVICES, TOPIC
 
-pytestmark = pytest.mark.heavy
-
 HOUR = 3600 * 10**9
 EMAIL = "vaultweb-1700000000@shop.iam.gserviceaccount.com"
 GRANTED = {

@@ -17,8 +17,6 @@ from caveau.tests.support.problems import appears, clears
 
 from .conftest import SERVICES
 
-pytestmark = pytest.mark.heavy
-
 
 async def test_the_configuration_is_shown_without_the_private_key(server, cloud):
     config = (await server.call("read", "gcp/config")).data

@@ -18,8 +18,6 @@ from caveau.tests.support.problems import appears
 
 from .conftest import BINDINGS, PROJECT, SERVICES, wait_for_recovery
 
-pytestmark = pytest.mark.heavy
-
 ROLESET = {"project": "shop", "bindings": BINDINGS, "token_scopes": "a"}
 STATIC = {"service_account_email": WEB, "bindings": BINDINGS, "token_scopes": "a"}
 

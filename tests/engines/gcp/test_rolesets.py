@@ -11,8 +11,6 @@ from caveau.tests.support.problems import appears, clears
 
 from .conftest import BINDINGS, PROJECT, TOPIC, wait_for_recovery
 
-pytestmark = pytest.mark.heavy
-
 TOKENS = {"project": "shop", "bindings": BINDINGS, "token_scopes": "https://www.googleapis.com/auth/cloud-platform"}
 KEYS = {"project": "shop", "bindings": BINDINGS, "secret_type": "service_account_key"}
 

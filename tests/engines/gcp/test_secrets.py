@@ -15,8 +15,6 @@ from caveau.tests.support.problems import appears, clears
 from .conftest import wait_for_recovery
 from .test_rolesets import KEYS, TOKENS, read_roleset
 
-pytestmark = pytest.mark.heavy
-
 
 async def test_access_tokens(server, cloud):
     cloud.google.delay = 1

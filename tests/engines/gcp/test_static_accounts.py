@@ -8,8 +8,6 @@ from caveau.tests.auth.google import WEB
 
 from .conftest import BINDINGS, PROJECT, TOPIC
 
-pytestmark = pytest.mark.heavy
-
 ACCOUNT = {"service_account_email": WEB, "token_scopes": "a,b", "bindings": BINDINGS}
 MEMBER = f"serviceAccount:{WEB}"
 

@@ -9,8 +9,6 @@ from caveau.common.errors import InvalidRequest, NotFound
 from caveau.common.host import pod
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
-pytestmark = pytest.mark.heavy
-
 CONFIG_PATH = "kubernetes/config"
 
 

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from .conftest import certificate
 
-pytestmark = [pytest.mark.heavy, needs_cel]
+pytestmark = needs_cel
 
 KEY = ec.generate_private_key(ec.SECP256R1())
 CN = "Subject: PKIX.Name{CommonName: 'a.example'}"

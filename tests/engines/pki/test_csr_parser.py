@@ -12,8 +12,6 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import dsa, ec, ed25519, mldsa, padding
 from cryptography.hazmat.primitives.serialization import Encoding
 
-pytestmark = pytest.mark.heavy
-
 PSS = padding.PSS(padding.MGF1(hashes.SHA384()), 48)
 
 

@@ -11,8 +11,6 @@ from caveau.engines.database.certificates import check_config
 from caveau.tests.support.tools import find
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, load_pem_private_key
 
-pytestmark = pytest.mark.heavy
-
 REJECTED = "type RSA-PSS are not supported"
 
 

@@ -9,8 +9,6 @@ from caveau.common.errors import InvalidRequest
 from .conftest import YEAR, certificate
 from .test_issue_routes import csr
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 FAR_FUTURE = "2034-01-01T00:00:00Z"
 """A distant date that is still before the issuer of ``ca`` expires."""

@@ -16,7 +16,7 @@ from cryptography.x509 import ocsp
 
 from .conftest import certificate
 
-pytestmark = [pytest.mark.heavy, pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")]  # of pkilint
+pytestmark = pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")  # of pkilint
 
 KINDS = {
     "rsa": {"key_type": "rsa", "key_usage": "DigitalSignature,KeyEncipherment"},

@@ -11,8 +11,6 @@ from caveau.tests.support.api import Api
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 
-pytestmark = pytest.mark.heavy
-
 
 class Pki:
     """The mount ``pki/`` of a server. Issuers are named by their certificates."""

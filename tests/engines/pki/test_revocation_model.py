@@ -26,8 +26,6 @@ from .external_ca import ExternalCa, new_key, pem
 from .relying_party import listed_serials, ocsp_path, ocsp_says_revoked
 from .test_tidy import wait_for_tidy
 
-pytestmark = pytest.mark.heavy
-
 HOUR = 3600
 KEYS = new_key(), new_key()
 CAS = [ExternalCa("A", KEYS[0]), ExternalCa("A", KEYS[1]), ExternalCa("B", KEYS[0])]

@@ -1,9 +1,5 @@
 """Common names that are not host names."""
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def test_a_role_allows_an_unusual_name_explicitly(api):
     api.write("sys/mounts/pki", {"type": "pki"})

@@ -2,7 +2,7 @@
 
 import pytest
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_ssh_roles(api):

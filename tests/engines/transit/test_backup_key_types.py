@@ -6,7 +6,7 @@ from base64 import b64decode, b64encode
 
 import pytest
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_a_backup_of_an_ml_dsa_key_is_not_restored_as_a_cmac_key(api):

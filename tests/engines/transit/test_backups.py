@@ -14,8 +14,6 @@ from caveau.tests.support.rsa_keys import RSA, RSA_WITH_COMPOSITE_FACTOR
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-pytestmark = pytest.mark.heavy
-
 SETTINGS = {"exportable": True, "allow_plaintext_backup": True}
 
 

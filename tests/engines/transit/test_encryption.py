@@ -19,8 +19,6 @@ from hypothesis import strategies as st
 
 from .published_vectors import read_records
 
-pytestmark = pytest.mark.heavy
-
 _AEADS = sorted(name for name, kind in KEY_TYPES.items() if kind.supports_convergent)
 _CREATED = "2025-06-15T15:06:40Z"
 _bytes = bytes.fromhex

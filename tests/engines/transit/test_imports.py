@@ -23,8 +23,6 @@ from cryptography.hazmat.primitives.serialization import (
     load_pem_public_key,
 )
 
-pytestmark = pytest.mark.heavy
-
 PAIRS = {
     "ed25519": ed25519.Ed25519PrivateKey.generate,
     "ecdsa-p256": partial(ec.generate_private_key, ec.SECP256R1()),

@@ -6,12 +6,9 @@ import socket
 import subprocess
 import sys
 
-import pytest
 from caveau.tests.storage.seals.fake_kms import serve_json
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import CAVEAU, caveau_server
-
-pytestmark = pytest.mark.heavy
 
 
 def test_an_unsupported_proxy_is_not_bypassed():

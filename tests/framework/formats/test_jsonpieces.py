@@ -11,8 +11,6 @@ from caveau.tests.support.steps import no_garbage_collection
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 NO_LIMITS = {
     "max_json_depth": -1,
     "max_json_string_value_length": -1,

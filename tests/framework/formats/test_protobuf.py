@@ -9,8 +9,6 @@ from collections.abc import Mapping, Sequence
 import pytest
 from caveau.framework.formats.protobuf import Message, Timestamp, field
 
-pytestmark = pytest.mark.heavy
-
 
 class Sample(Message):
     name: str = field(1)

@@ -8,8 +8,6 @@ import pytest
 from caveau.lab.experiments.report import details
 from caveau.tests.lab.simulation.test_statements import measured, report, simulate
 
-pytestmark = pytest.mark.heavy
-
 CASES = {
     "slow follower": (
         "writers = 2 of 64KB every 40ms; disk-delay n3 = 200ms; at 1s: kill n2; at 2.5s: end",

@@ -12,8 +12,6 @@ from caveau.lab.simulation.search import Trial
 from caveau.storage.raft.consensus import replication
 from caveau.storage.raft.consensus.append_sender import AppendSender
 
-pytestmark = pytest.mark.heavy
-
 
 def simulate(statements, seed=1):
     return Trial.simulate(seed, f"writers = 1 every 100ms; {statements}".replace("; ", "\n")).run

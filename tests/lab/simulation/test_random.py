@@ -16,8 +16,6 @@ from caveau.lab.simulation.world import simulate_run
 
 from .test_statements import measured, simulate
 
-pytestmark = pytest.mark.heavy
-
 ROUNDS = int(os.environ.get("CAVEAU_SIMULATIONS", "60"))
 KILLED_AS_A_CALL_ENDS = """\
 nodes = 5

@@ -23,8 +23,6 @@ from caveau.storage.raft.consensus.replication import Replication
 from caveau.storage.raft.log.raft_log import RaftLog
 from caveau.storage.raft.log.wal import Wal
 
-pytestmark = pytest.mark.heavy
-
 QUIET = "at 0.3s: end"
 FAILOVER = "at 0s: kill n1; at 1.2s: end"
 TRANSFER = "at 0.1s: transfer n2; at 0.4s: end"

@@ -12,8 +12,6 @@ from caveau.lab.simulation.search import Trial
 from caveau.lab.simulation.wires import SimulatedTransport
 from caveau.storage.raft.transport.messages import AppendEntries
 
-pytestmark = pytest.mark.heavy
-
 LARGE_WRITES = "at 1s: writers = 1 of 8KB every 1s"
 
 

@@ -17,8 +17,6 @@ from caveau.storage.raft.consensus.election import Election
 from caveau.storage.raft.consensus.raft import Raft
 from caveau.storage.raft.consensus.replication import Replication
 
-pytestmark = pytest.mark.heavy
-
 
 def simulate(*lines, violations=()):
     run = simulate_run(parse_experiment("\n".join(lines)), 1)

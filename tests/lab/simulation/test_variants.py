@@ -17,8 +17,6 @@ from caveau.lab.simulation.search import Trial
 from caveau.lab.simulation.switches import OVERRIDES
 from caveau.lab.simulation.world import silenced_nodes
 
-pytestmark = pytest.mark.heavy
-
 BROKEN_RULES = {
     "commit-old-term": "A leader commits by counting replicas only an entry of its own term",
     "unsaved-vote": "A node has its term and its vote on disk",

@@ -13,8 +13,6 @@ from caveau.lab.experiments.run import Run
 from caveau.lab.perform import perform
 from caveau.lab.simulation.world import simulate_run
 
-pytestmark = pytest.mark.heavy
-
 
 def measured(run: Run, name: str) -> float:
     return MEASURES[name].evaluate(run)

@@ -13,8 +13,6 @@ from caveau.tests.server.harness import Server, enable
 
 from .applying import ApplyHarness, Stopped
 
-pytestmark = pytest.mark.heavy
-
 PEOPLE = """
 sys/auth/userpass:
   type: userpass

@@ -17,8 +17,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS
 
 from .applying import ApplyHarness
 
-pytestmark = pytest.mark.heavy
-
 NOT_EXPORTABLE = {
     "auth/radius/config",
     "auth/userpass/users/ann",

@@ -2,12 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
 from caveau.server.apply.plan import fingerprint_values
 
 from .applying import ApplyHarness
-
-pytestmark = pytest.mark.heavy
 
 USER = "auth/userpass/users/ann"
 METHOD = "sys/auth/userpass: {type: userpass}\n"

@@ -8,8 +8,6 @@ from caveau.server.apply.permissions import check_files
 
 from .applying import CountingApi
 
-pytestmark = pytest.mark.heavy
-
 BASE = """
 sys/mounts/shop: {type: kv-v2}
 identity/entity/name/entity_0123abcd: {}

@@ -12,8 +12,6 @@ from caveau.tests.server.harness import Server
 
 from .applying import ApplyHarness
 
-pytestmark = pytest.mark.heavy
-
 NAMES = ["/eve", "x/", ".", "../../../sys/mounts/kv-v2", "a\nb", "x.id} ${kv-v2/db.password} ${y", '"eve"', "eve/a"]
 
 

@@ -19,8 +19,6 @@ from caveau.tests.server.subscribing import subscribed
 
 from .watched import MINUTES, WatchedDirectory
 
-pytestmark = pytest.mark.heavy
-
 OWNS = """
 owns: [sys/mounts, sys/policies/acl, auth/userpass, notes]
 sys/auth/userpass: {type: userpass}

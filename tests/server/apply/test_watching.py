@@ -6,7 +6,6 @@ import asyncio
 import os
 from pathlib import Path
 
-import pytest
 from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
@@ -14,8 +13,6 @@ from caveau.tests.server.overhttp import serving
 from caveau.tests.server.subscribing import subscribed
 
 from .watched import FILES, MINUTES, WatchedDirectory
-
-pytestmark = pytest.mark.heavy
 
 
 async def test_a_new_checkout_is_applied(watched: WatchedDirectory):

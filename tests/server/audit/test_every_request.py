@@ -9,8 +9,6 @@ import pytest
 from caveau.server.audit import AuditFailed
 from caveau.tests.server.overhttp import serving
 
-pytestmark = pytest.mark.heavy
-
 HEADERS = (
     b"User-Agent", b"Correlation-Id", b"X-Hashed", b"X-Vault-Token", b"Authorization", b"X-Vault-Namespace",
     b"X-Vault-Wrap-TTL", b"X-Vault-MFA", b"X-Vault-Index", b"X-Vault-Inconsistent", b"X-Forwarded-For", b"Content-Type",

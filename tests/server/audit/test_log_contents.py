@@ -2,8 +2,6 @@
 
 import pytest
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def log(api, tmp_path):

@@ -4,8 +4,6 @@ import json
 
 import pytest
 
-pytestmark = pytest.mark.heavy
-
 ROOT = {"common_name": "Root", "key_type": "ec"}
 
 

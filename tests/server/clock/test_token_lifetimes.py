@@ -11,8 +11,6 @@ from caveau.tests.support.peers import CAVEAU, caveau_server, clean_environment
 from caveau.tests.support.shifted_time import ShiftedTime
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 HOUR, YEAR = 3600, 365 * 86400
 
 

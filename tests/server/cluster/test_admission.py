@@ -14,7 +14,7 @@ from caveau.tests.support.peers import free_port
 from caveau.tests.support.waiting import until
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 PATH = "sys/storage/raft"
 

@@ -12,7 +12,7 @@ from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import serving
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 PATHS = ("kv-v2/data/a", "kv-v2/data/b", "one/x", "two/x", "team/kv/x")
 POLICIES = (

@@ -16,7 +16,7 @@ from .test_cluster import wait_for_leader
 from .test_peer_unseal import PEER, start_node
 from .test_returning_members import start_again
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def restart(nodes, position, folder, key):

@@ -10,8 +10,6 @@ from caveau.tests.support.installation import RAFT, Installation
 from caveau.tests.support.released import V0_10, command
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 TOKEN_ENDPOINT = "identity/oidc/provider/default/token"
 
 

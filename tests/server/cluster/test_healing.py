@@ -16,7 +16,7 @@ from caveau.storage.raft.interface import MembershipRefused
 from caveau.tests.simulation.servers import poll, three_servers
 from caveau.tests.support.waiting import eventually
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 HEALTHY_AGAIN = "the storage of this node is healthy again"
 

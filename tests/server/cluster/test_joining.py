@@ -17,8 +17,6 @@ from caveau.tests.support.problems import appears, clears
 
 from .members import members
 
-pytestmark = pytest.mark.heavy
-
 
 async def test_a_node_tries_to_join_again_after_any_failure(monkeypatch, caplog):
     caplog.set_level(logging.INFO)

@@ -17,8 +17,6 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster, members
 
-pytestmark = pytest.mark.heavy
-
 STEPS = (
     (Wal, "flush"), (Wal, "_create_segment"), (Wal, "finish_erasure"), (UnsealCopy, "save"),
     (SqliteStateMachine, "checkpoint"), (SqliteStateMachine, "empty_wal"),

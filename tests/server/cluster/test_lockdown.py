@@ -14,7 +14,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import members
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 PEER_SEAL = 'seal "peer" {}'
 

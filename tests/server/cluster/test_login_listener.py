@@ -15,8 +15,6 @@ from caveau.tests.support.peers import CAVEAU, free_port
 from caveau.tests.support.released import V0_10, command
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 LISTENER = 'listener "tcp" {\n address = "127.0.0.1:%d"\n role = "login"\n tls_disable = true\n}\n'
 METHODS = {"read": "GET", "update": "POST", "header": "HEAD"}
 LOGIN = "auth/userpass/login/ann"

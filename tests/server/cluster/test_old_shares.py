@@ -15,7 +15,7 @@ from caveau.tests.support.installation import RAFT, Nodes, paused
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture(params=["raft", pytest.param("postgresql", marks=pytest.mark.peer)])

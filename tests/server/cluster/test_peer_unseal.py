@@ -13,7 +13,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import Member, cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 PEER = (SealConfig(type="peer"),)
 

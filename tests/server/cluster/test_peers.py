@@ -16,8 +16,6 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster
 
-pytestmark = pytest.mark.heavy
-
 GOOD = [{"id": "a", "address": "127.0.0.1:8201", "non_voter": False}, {"id": "d", "address": "h:1", "non_voter": True}]
 
 

@@ -17,8 +17,6 @@ from caveau.server.cluster.port import HELLO, CallbackProtocol, ClusterPort, Nod
 from caveau.tests.storage.raft.certificates import CertificateAuthority
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 DESCRIPTION = NodeInfo("a", "host", "", "", "")
 
 

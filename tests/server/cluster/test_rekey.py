@@ -12,7 +12,7 @@ from caveau.server.seal.root_key import STORED_ROOT
 
 from .members import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_new_shares_are_returned_despite_lost_leadership(tmp_path, monkeypatch: pytest.MonkeyPatch) -> None:

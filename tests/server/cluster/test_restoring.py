@@ -10,7 +10,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_followers_apply_the_restore(tmp_path: Path) -> None:

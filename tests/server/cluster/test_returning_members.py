@@ -15,7 +15,7 @@ from caveau.tests.support.waiting import eventually
 from .members import Member, cluster, members, unique_address
 from .test_cluster import voters, wait_for_leader
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def start_again(nodes, position, folder, address):

@@ -15,7 +15,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import Member, cluster, members
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 def fingerprints(*nodes: Member) -> set[str]:

@@ -12,7 +12,7 @@ from caveau.tests.support.waiting import eventually
 
 from .members import cluster, members, unique_address
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_a_sealed_leader_hands_over_to_the_unsealed_voter_and_keeps_its_vote(tmp_path):

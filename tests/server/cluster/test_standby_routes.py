@@ -28,7 +28,7 @@ from caveau.tests.server.apply.conftest import everything as everything
 from caveau.tests.server.cluster.fake import Cluster, Node, cluster
 from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 EXTRA_WRITES: Mapping[str, Mapping[str, Any]] = {
     "sys/applied": {"objects": {"a": {"b": 1}}},

@@ -10,8 +10,6 @@ from caveau.tests.support.installation import Installation, on_postgresql, pause
 from caveau.tests.support.peers import CAVEAU
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 SECRET = "cubbyhole/a"
 
 

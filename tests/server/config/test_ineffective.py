@@ -17,8 +17,6 @@ from caveau.server.config import (
     ineffective_directives,
 )
 
-pytestmark = pytest.mark.heavy
-
 ROOT = Path(caveau.__file__).parent
 READERS = [
     *(file for file in (ROOT / "server").rglob("*.py") if file.parent.name != "config" and file.name != "host.py"),

@@ -4,12 +4,8 @@ from __future__ import annotations
 
 import sys
 
-import pytest
 import requests
 from caveau.tests.support.peers import caveau_server
-
-pytestmark = pytest.mark.heavy
-
 
 RECORD_BUDGETS = """
 import runpy, sys

@@ -9,8 +9,6 @@ import pytest
 from caveau.server.http import body_budget
 from caveau.server.http.body_budget import BodyBudget, BodyBudgetExhausted
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(autouse=True)
 def long_timeouts(monkeypatch):

@@ -9,8 +9,6 @@ from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server_sealed, free_port
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 
 def is_reloaded(tmp_path, setting):
     """Return whether a listener with ``setting`` has loaded a new certificate by the time that a slower one has."""

@@ -24,8 +24,6 @@ from caveau.server.http.head_cache import HeadCache
 from caveau.server.http.parsing import BadHttp, RequestParser
 from caveau.tests.server.sockets import plain
 
-pytestmark = pytest.mark.heavy
-
 STREAMS = int(os.environ.get("CAVEAU_FRAMING_STREAMS", "2500"))
 SEED = int(os.environ.get("CAVEAU_FRAMING_SEED", "1"))
 

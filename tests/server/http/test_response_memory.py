@@ -17,8 +17,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, RawResponse, serving
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 BUDGET = 2_000_000  # one client's responses congest it as soon as two of them differ
 SIZE = 1_200_000
 

@@ -4,7 +4,7 @@ import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 def test_a_lockdown_with_a_declared_audit_device(tmp_path):

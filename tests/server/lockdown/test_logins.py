@@ -9,7 +9,6 @@ from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server, caveau_server_sealed
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
 SHARES = {"secret_shares": 1, "secret_threshold": 1}
 
 

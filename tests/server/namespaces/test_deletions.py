@@ -16,8 +16,6 @@ from caveau.tests.server.cluster.fake import cluster
 from caveau.tests.server.harness import Server
 from caveau.tests.server.snapshots.snapshotting import KINDS, on_disk, put, restore, save, value
 
-pytestmark = pytest.mark.heavy
-
 COUNT = 60
 
 

@@ -17,8 +17,6 @@ import pytest
 from caveau.common.errors import CaveauError
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 REQUESTS = int(os.environ.get("CAVEAU_GATE_REQUESTS", "600"))
 SEED = int(os.environ.get("CAVEAU_SEED", "1"))
 

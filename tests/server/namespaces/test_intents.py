@@ -32,8 +32,6 @@ from caveau.tests.support.problems import appears, clears
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 SETTLE_DELAY_SECONDS = 61.0  # Seconds until the server checks for intents whose request ended without settling them.
 
 

@@ -19,8 +19,6 @@ import pytest
 from caveau.common.errors import CaveauError, PermissionDenied
 from caveau.tests.server.harness import Server, SlowStore
 
-pytestmark = pytest.mark.heavy
-
 STEPS = int(os.environ.get("CAVEAU_STEPS", "2000"))
 CONCURRENCY = 8
 MIN_TOKENS = 24

@@ -18,8 +18,6 @@ from caveau.storage.migration_marker import MARKER_KEY, check_no_migration
 from caveau.storage.walk import key_batches
 from caveau.tests.support.postgresql import Cluster
 
-pytestmark = pytest.mark.heavy
-
 ENTRIES: dict[str, bytes | None] = {
     key: random.Random(key).randbytes(random.Random(key).choice([0, 50, 9000]))
     for key in [

@@ -7,8 +7,6 @@ from caveau.tests.auth.loopback import only_loopback
 from caveau.tests.auth.microsoft import CLIENT, TENANT, azure
 from caveau.tests.support.peers import REFUSING_ADDRESS
 
-pytestmark = pytest.mark.heavy
-
 
 def test_a_setting_that_does_not_work_yet_returns_204(api):
     api.write("sys/mounts/ldap", {"type": "ldap"})

@@ -15,8 +15,6 @@ from caveau.server.mounts import plugins
 from caveau.storage.store import Store, Transaction
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 for device in plugins.installed("audit"):  # Importing reads files, which tests must not do on the event loop.
     plugins.load("audit", device)
 

@@ -83,7 +83,6 @@ async def every_route(server):
     return sorted(requests, key=lambda request: request[1].endswith("revoke-self"))  # That one must be last.
 
 
-@pytest.mark.heavy
 async def test_a_root_token_reaches_only_the_listed_routes(server):
     served = {path for op, path in await every_route(server) if await is_served(server, op, path)}
     assert served == SERVED - {"auth/userpass/users/x/change-password"}  # A root token has no password of its own.

@@ -10,8 +10,6 @@ from caveau.common.errors import PermissionDenied, Sealed
 from caveau.server.access.requests.request import CoreRequest
 from caveau.tests.server.snapshots.snapshotting import on_disk, put, save, value
 
-pytestmark = pytest.mark.heavy
-
 RULES = 'path "sys/*" { capabilities = ["read", "update"] %s }'
 APPROVAL = 'control_group { factor "a" { identity { group_names = ["a"] } } }'
 LOSSES = ("revoked", "expired", "disabled", "deleted", "policy", "approval")

@@ -4,11 +4,8 @@ from __future__ import annotations
 
 import re
 
-import pytest
 from caveau.framework.problem_kinds import KINDS
 from caveau.tests.support.background_tasks import PACKAGES, ROOT, declared_tasks, started_tasks
-
-pytestmark = pytest.mark.heavy
 
 
 def test_every_task_reports_problems_or_is_not_a_job():

@@ -6,8 +6,6 @@ import pytest
 from caveau.tests.support.peers import REFUSING_ADDRESS
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 
 def log_line_of_a_failed_rotation(api):
     api.write("sys/auth/ldap", {"type": "ldap"})

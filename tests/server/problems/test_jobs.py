@@ -26,8 +26,6 @@ from caveau.tests.storage.doubles import FailingStore
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 SCHEDULE = "sys/storage/raft/snapshot-auto/config/daily"
 
 

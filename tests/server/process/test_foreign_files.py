@@ -7,8 +7,6 @@ from caveau.server.process.certificates.pair import CertificatePair
 from caveau.tests.support.installation import RAFT, Installation
 from caveau.tests.support.peers import free_port
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.slow
 def test_a_raft_node_deletes_only_its_own_leftovers(tmp_path):

@@ -8,10 +8,7 @@ import sys
 from importlib.util import find_spec
 
 import hvac
-import pytest
 from caveau.tests.server.running import ServerProcess, port_of
-
-pytestmark = pytest.mark.heavy
 
 UNUSED = """
     aiohttp aiosqlite Crypto cryptography.x509 importlib.metadata jwt psutil pysyncobj sqlalchemy

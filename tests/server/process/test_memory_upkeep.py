@@ -15,7 +15,7 @@ from caveau.server.http import listeners
 from caveau.tests.support.peers import CAVEAU_CONFIG, caveau_server, server_at
 from caveau.tests.support.waiting import until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
+pytestmark = [pytest.mark.slow, pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")]
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may lock all its memory")
 
 HEADER = "Filename Type Size Used Priority\n"

@@ -31,8 +31,6 @@ from caveau.storage.migration_marker import MARKER_KEY
 from caveau.tests.server.running import ServerProcess, port_of
 from cryptography import x509
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def start(tmp_path):
@@ -248,7 +246,6 @@ def test_dev_persist_comes_back_with_data_and_token(start, tmp_path):
 
 @pytest.mark.timing
 @pytest.mark.slow
-@pytest.mark.end_to_end
 def test_dev_persist_auto_unseals_after_a_rekey_and_after_a_restore(start, tmp_path):
     flags = (f"-dev-persist={tmp_path}/kept", "-dev-listen-address=127.0.0.1:0", "-dev-no-store-token")
 
@@ -306,7 +303,6 @@ def test_a_pid_file_that_is_a_device_stays_one(tmp_path):
     assert (pipe.is_fifo(), stat.S_IMODE(pipe.stat().st_mode)) == (True, 0o622)
 
 
-@pytest.mark.end_to_end
 def test_a_configured_server_starts_sealed(start, tmp_path):
     pid_file = tmp_path / "caveau.pid"
     extra = f'pid_file = "{pid_file}"\npid_file_mode = "0600"\ndisable_sealwrap = true\nlog_level = "debug"'

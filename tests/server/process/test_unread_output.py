@@ -2,12 +2,9 @@
 
 import subprocess
 
-import pytest
 import requests
 from caveau.tests.support.peers import CAVEAU, free_port
 from caveau.tests.support.waiting import until
-
-pytestmark = pytest.mark.heavy
 
 
 def test_nobody_reads_the_output_of_a_dev_server():

@@ -30,8 +30,6 @@ from caveau.tests.storage.full_disk import file_size_limit
 
 from .test_damaged_entries import DENY, repair, verify
 
-pytestmark = pytest.mark.heavy
-
 PAGE_BYTES = 4096
 INTERIOR_PAGE = 2  # the first byte of such a page
 DENY_KEY = b"namespaces/root/sys/policy/deny"

@@ -86,7 +86,6 @@ def test_a_pipe_is_not_read_again(config, stored_root, tmp_path, name):
     assert check(config, stored_root) == {}
 
 
-@pytest.mark.heavy
 async def test_the_problem_ends_when_the_new_key_of_a_seal_is_accepted(tmp_path):
     def block(name, priority):
         key = f'current_key_id = "1"\ncurrent_key = "file://{tmp_path}/{name}.key"'

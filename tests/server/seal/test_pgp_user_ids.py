@@ -4,10 +4,7 @@ from __future__ import annotations
 
 import base64
 
-import pytest
 from pysequoia import Tsk
-
-pytestmark = pytest.mark.heavy
 
 
 def generate_root(api, key):

@@ -8,8 +8,6 @@ from caveau.tests.support import released
 
 from . import seal_faults
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize("fault", seal_faults.FAULTS)
 @pytest.mark.parametrize("victim", ["old", "new"])

@@ -11,8 +11,6 @@ from caveau.tests.server.identity.machines.test_routes import redeem, session
 
 from .snapshotting import on_disk, restore, save
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 async def server(tmp_path):

@@ -10,7 +10,7 @@ from aiohttp import web
 from caveau.server.snapshots import hold
 from caveau.tests.simulation.servers import poll, three_servers
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 SCHEDULE = "sys/storage/raft/snapshot-auto/config/often"
 PROBE_SECONDS, SHORT_HOUR = 5, 60

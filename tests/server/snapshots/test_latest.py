@@ -16,8 +16,6 @@ from .bucket import serving_bucket
 from .snapshotting import KINDS, on_disk, put, value
 from .test_schedule import configure, files, in_bucket, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 
 

@@ -17,7 +17,6 @@ from .snapshotting import on_disk, put, restore, save
 from .test_schedule import configure, files, local, take_due_snapshots
 from .test_undo import undo_files
 
-pytestmark = pytest.mark.heavy
 kind = test_undo.kind
 
 

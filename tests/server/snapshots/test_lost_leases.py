@@ -11,7 +11,6 @@ from caveau.tests.support.problems import appears
 
 from .snapshotting import KINDS, on_disk, restore, save
 
-pytestmark = pytest.mark.heavy
 LIST = "sys/problems/abandoned-credentials"
 
 

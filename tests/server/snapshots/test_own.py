@@ -9,7 +9,7 @@ from caveau.tests.support.waiting import eventually
 
 from .snapshotting import on_disk, save
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 @pytest.fixture

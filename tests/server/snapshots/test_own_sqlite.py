@@ -12,8 +12,6 @@ from caveau.tests.storage.repair.stores import flip
 
 from .snapshotting import members, on_disk, put, restore, save
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 async def server(tmp_path):

@@ -15,8 +15,6 @@ from .snapshotting import put, restore, save
 from .test_latest import DAY
 from .test_schedule import PATH, configure, files, in_bucket, local, status
 
-pytestmark = pytest.mark.heavy
-
 server, after, mounted = test_latest.server, test_latest.after, test_latest.mounted
 
 

@@ -11,8 +11,6 @@ from .bucket import serving_bucket
 from .snapshotting import in_chunks, on_disk, restore, save
 from .test_schedule import ADVICE, PATH, configure, files, in_bucket, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 
 

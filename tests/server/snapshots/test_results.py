@@ -17,8 +17,6 @@ from .snapshotting import on_disk, put, restore, save
 from .test_latest import DAY
 from .test_schedule import PATH, configure, files, in_bucket, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 server, after = test_latest.server, test_latest.after
 
 

@@ -19,8 +19,6 @@ from .snapshotting import KINDS, on_disk, put, restore, save
 from .test_latest import DAY
 from .test_schedule import PATH, configure, files, in_bucket, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 server, after, mounted = test_latest.server, test_latest.after, test_latest.mounted
 
 
@@ -38,7 +36,6 @@ async def problems_after_a_restart(server):
     return [problem.subject for problem in server.core.problems.current()]
 
 
-@pytest.mark.end_to_end
 async def test_another_servers_snapshot_is_never_overwritten_and_is_reported_until_dismissed(after, tmp_path):
     (first,) = await after(0)
     async with on_disk("sqlite", tmp_path / "other") as other:
@@ -307,7 +304,6 @@ async def test_a_predecessors_snapshots_are_recognized_in_an_unreadable_bucket(s
         assert b"theirs" in bucket.objects.values()
 
 
-@pytest.mark.end_to_end
 @pytest.mark.parametrize("method", ["approle", "kubernetes"])
 async def test_a_restore_names_the_machines_that_can_log_in_again(server, method):
     bindings = {"bound_service_account_names": "web", "bound_service_account_namespaces": "shop"}

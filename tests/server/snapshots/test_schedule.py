@@ -22,8 +22,6 @@ from caveau.tests.support.waiting import eventually
 from .bucket import KEY_ID, REGION, SECRET, Bucket, serving_bucket
 from .snapshotting import KINDS, leftover_files, on_disk, put, restore, value
 
-pytestmark = pytest.mark.heavy
-
 PATH = "sys/storage/raft/snapshot-auto"
 ADVICE = {"X-Caveau-Advice": "true"}  # the response then waits for the first snapshot
 

@@ -40,8 +40,6 @@ from caveau.tests.support.waiting import eventually
 
 from .snapshotting import KINDS, in_chunks, leftover_files, members, on_disk, put, restore, save, value
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(params=KINDS)
 async def server(request: pytest.FixtureRequest, tmp_path: Path) -> AsyncIterator[Server]:

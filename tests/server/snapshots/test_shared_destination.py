@@ -14,8 +14,6 @@ from .bucket import serving_bucket
 from .snapshotting import on_disk
 from .test_schedule import configure, in_bucket, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 NAME = "vault-snapshot-20250615T150640Z.snap"
 
 

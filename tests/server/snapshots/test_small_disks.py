@@ -14,8 +14,6 @@ from caveau.tests.storage.full_disk import small_disk
 from .snapshotting import KINDS, leftover_files, on_disk, put, restore, save, value
 from .test_schedule import configure, files, local, status, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 SIZE = 200_000
 
 

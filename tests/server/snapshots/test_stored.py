@@ -22,8 +22,6 @@ from .bucket import KEY_ID, REGION, SECRET, serving_bucket
 from .snapshotting import KINDS, on_disk, put, value
 from .test_schedule import configure, local, take_due_snapshots
 
-pytestmark = pytest.mark.heavy
-
 STORED = "sys/storage/raft/scheduled-snapshots"
 
 

@@ -21,8 +21,6 @@ from caveau.tests.support.waiting import eventually
 from .snapshotting import KINDS, in_chunks, on_disk, put, restore, save, value
 from .test_schedule import ADVICE
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 
 

@@ -12,8 +12,6 @@ from caveau.server.process.edge.rendering import render
 from caveau.tests.server.harness import Server
 from caveau.tests.server.sys.openapi_schemas import schema_of, schema_violations
 
-pytestmark = pytest.mark.heavy
-
 UI = "sys/internal/ui/mounts"
 
 

@@ -13,8 +13,6 @@ from caveau.common.errors import (
     PermissionDenied,
 )
 
-pytestmark = pytest.mark.heavy
-
 READ = 'path "kv-v1/a" { capabilities = ["read"] }'
 
 

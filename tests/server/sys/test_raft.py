@@ -18,8 +18,6 @@ from caveau.server.core import Core
 from caveau.storage.seals.shamir import ShamirSeal
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 
 @asynccontextmanager
 async def on_raft(server, tmp_path):

@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
 import requests
 from caveau.tests.support.peers import caveau_server, free_port
-
-pytestmark = pytest.mark.heavy
 
 
 def test_a_redacted_address_needs_a_token(tmp_path):

@@ -12,8 +12,6 @@ from caveau.server.mounts.route_groups import load_group
 from caveau.server.wiring.engines import IdentityEngine, System
 from caveau.tests.kernel.declaration import ROOT
 
-pytestmark = pytest.mark.heavy
-
 EVERYTHING = 'path "*" { capabilities = ["create", "read", "update", "patch", "delete", "list", "scan", "sudo"] }'
 IN_NAMESPACES = {
     "applied", "auth", "capabilities", "capabilities-accessor", "capabilities-self", "control-group", "copy",

@@ -16,7 +16,7 @@ from caveau.tests.support.waiting import eventually
 from ..full_disk import small_disk
 from .cluster import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 @also_real

@@ -12,7 +12,7 @@ from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 def execute(directory, statement, *values):

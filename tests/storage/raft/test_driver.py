@@ -30,8 +30,6 @@ from caveau.tests.support.waiting import eventually
 from ..full_disk import file_size_limit
 from .cluster import RecordingListener, cluster
 
-pytestmark = pytest.mark.heavy
-
 
 @asynccontextmanager
 async def opened(path: Path, new: bool = True, critical_keys: Collection[str] = ()) -> AsyncIterator[Driver]:

@@ -13,7 +13,7 @@ from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_a_removed_node_is_notified_and_stays_stopped_after_a_restart(tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from caveau.storage.raft.interface import Server
 
 from .cluster import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_the_last_survivor_becomes_a_single_node_cluster(tmp_path: Path) -> None:

@@ -8,8 +8,6 @@ from caveau.lab.experiments.progress import traffic
 from caveau.lab.experiments.run_summary import describe_run, failures
 from caveau.lab.simulation.world import simulate_run
 
-pytestmark = pytest.mark.heavy
-
 STORIES = {
     "a follower catches up through a snapshot, despite a broken connection": """
         bandwidth n3 = 1Mbit/s

@@ -11,7 +11,7 @@ from caveau.tests.support.waiting import eventually
 
 from .cluster import cluster
 
-pytestmark = [pytest.mark.heavy, pytest.mark.simulated]
+pytestmark = pytest.mark.simulated
 
 
 async def test_a_node_that_lost_acknowledged_entries_reports_it_and_recovers(tmp_path: Path, caplog) -> None:

@@ -10,8 +10,6 @@ from caveau.storage.raft.store import RaftStore
 
 from ..conformance import Conformance
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 async def store(tmp_path: Path) -> AsyncIterator[RaftStore]:

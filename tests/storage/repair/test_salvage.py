@@ -12,8 +12,6 @@ from caveau.storage.sqlite_wal import PAGE_BYTES
 
 from .stores import overwrite, write_sqlite
 
-pytestmark = pytest.mark.heavy
-
 _ciphertext = Random(0).randbytes  # the digest needs values that end differently
 ROWS = {f"{'kéy' if number % 2 else 'key'}/{number:03}": _ciphertext(200) for number in range(200)}
 

@@ -14,8 +14,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import KmsFixture, http_response, serve_fixed_response
 
-pytestmark = pytest.mark.heavy
-
 SECRET, TOKEN = "wJalrXUtnFEMI/K7MDENG", "FwoGZXIvYXdzEXAMPLE"
 EXPIRED = {"__type": "ExpiredTokenException", "message": f"The security token is expired\nThe request had: {TOKEN}"}
 

@@ -20,8 +20,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, deny, http_response, serve_fixed_response, serve_json
 
-pytestmark = pytest.mark.heavy
-
 SECRET, TOKEN = "DUJDS3~example", "eyJ0.example"
 CLIENT = "03dc33fc-16d9-4b77-8152-3ec568f8af6e"
 INVALID = "AADSTS7000215: Invalid client secret provided.\r\nTrace ID: 1"

@@ -23,8 +23,6 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, deny, http_response, serve_fixed_response, serve_json
 
-pytestmark = pytest.mark.heavy
-
 TOKEN = "ya29.example"
 KEYS = "/v1/projects/house/locations/europe-west3/keyRings/caveau/cryptoKeys/"
 

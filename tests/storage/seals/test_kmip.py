@@ -31,7 +31,6 @@ from .conformance import ROOT_KEY, Conformance
 from .fake_kms import KmsFixture, serve_fixed_response
 
 pytestmark = [
-    pytest.mark.heavy,
     pytest.mark.filterwarnings("ignore::sqlalchemy.exc.SAWarning"),
 ]  # caused by the PyKMIP server
 

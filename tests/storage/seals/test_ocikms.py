@@ -31,8 +31,6 @@ from cryptography.hazmat.primitives.serialization import (
 from .conformance import ROOT_KEY, Conformance
 from .fake_kms import ErrorResponse, KmsFixture, VersionedKey, deny, http_response, serve_fixed_response, serve_json
 
-pytestmark = pytest.mark.heavy
-
 ID = "ocid1.tenancy.oc1..t/ocid1.user.oc1..u/20:3b"
 AUTHORIZATION = re.compile(r'Signature version="1",keyId="(.+)",algorithm="rsa-sha256",headers="(.+)",signature="(.+)"')
 

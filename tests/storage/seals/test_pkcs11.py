@@ -19,8 +19,6 @@ from . import cloudhsm as cloudhsm_module
 from .conformance import ROOT_KEY, Conformance, create_seal
 from .fake_kms import KmsFixture
 
-pytestmark = pytest.mark.heavy
-
 MODULE = "/usr/lib/softhsm/libsofthsm2.so"
 PIN = "73519"
 

@@ -16,8 +16,6 @@ from caveau.tests.support.peers import REFUSING_ADDRESS, caveau_server
 from .conformance import ROOT_KEY, Conformance, create_seal
 from .fake_kms import KmsFixture, http_response, serve_fixed_response
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(scope="module")
 def kms() -> Iterator[KmsFixture]:

@@ -6,7 +6,6 @@ import asyncio
 from collections.abc import Coroutine
 from typing import Any
 
-import pytest
 from caveau.common.errors import StoreError
 from caveau.storage.cache import MISSING
 from caveau.storage.inmem import InmemStore
@@ -14,8 +13,6 @@ from caveau.storage.store import Store, Transaction
 from caveau.tests.storage.store.held import HeldStore, ReversingCipher
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
-
-pytestmark = pytest.mark.heavy
 
 KEYS = ["a", "b", "d/x", "d/y"]
 STEP = st.one_of(

@@ -9,7 +9,7 @@ import pytest
 from caveau.delivery.sync.state import Record
 from caveau.tests.delivery.sync.compose.conftest import docker, docker_commands, edit, service, write_project
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 LONG, ZONE = "hunter-of-some-length", "America/Los_Angeles"
 SERVICES = {

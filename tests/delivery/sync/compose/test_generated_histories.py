@@ -22,7 +22,7 @@ from caveau.tests.delivery.sync.compose.conftest import (
     write_project,
 )
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 USES = (conftest.USES_PASSWORD, conftest.MOUNTS_PASSWORD, {"env_file": ".env"}, {"secrets": ["file"]}, {})
 SHAPES = ("links", "job", "guest", "dependency", "manager", "bridge links")

@@ -17,7 +17,7 @@ from caveau.tests.delivery.sync.compose import conftest
 from caveau.tests.delivery.sync.compose.conftest import containers, docker, inside, running, service, write_project
 from caveau.tests.support.docker import import_busybox
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 HARMLESS = ("nothing", "stopped service", "recreated by 0.7.0", "applied edit")
 HARMFUL = ("guessed command", "shell variable", "pulled image", "unapplied edit", "deleted override")

@@ -32,7 +32,7 @@ from caveau.tests.delivery.sync.compose.test_update import DB, DB_AND_WEB, KILLE
 from caveau.tests.support import released
 from caveau.tests.support.tools import find
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from caveau.tests.delivery.sync import conftest
 from caveau.tests.delivery.sync.compose import conftest as owner
 from caveau.tests.support.peers import CAVEAU
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 
 @pytest.fixture

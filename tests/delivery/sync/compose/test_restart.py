@@ -20,7 +20,7 @@ from caveau.tests.delivery.sync.compose.conftest import (
 from caveau.tests.delivery.sync.compose.test_notes import deploy_like_portainer
 from caveau.tests.delivery.sync.compose.test_update import DB
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 USES_EVERYWHERE = {
     "env_file": ".env",

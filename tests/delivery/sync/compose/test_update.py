@@ -23,7 +23,7 @@ from caveau.tests.delivery.sync.compose.conftest import (
 from caveau.tests.support import released
 from caveau.tests.support.docker import import_busybox
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 # Each rename and each "up" has a step before it and one after it. After "up" has started, Compose outlives sync.
 KILLED_SYNC = """

@@ -6,8 +6,6 @@ import sys
 
 import pytest
 
-pytestmark = pytest.mark.heavy
-
 # The API rejects such a URL, so this opens it as the engine opens a stored one.
 CONNECT = """
 import asyncio, sys

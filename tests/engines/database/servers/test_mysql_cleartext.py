@@ -11,8 +11,6 @@ from caveau.tests.server.conftest import CertificateAuthority
 from caveau.tests.support.database_engine import save_connection
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 
 class PasswordCollector(socketserver.StreamRequestHandler):
     """The start of a MySQL login in which the server requests the password in clear text."""

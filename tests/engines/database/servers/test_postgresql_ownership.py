@@ -5,8 +5,6 @@ from caveau.tests.engines.database.conftest import CREATE
 from caveau.tests.support.database_engine import save_connection
 from caveau.tests.support.postgresql import cluster
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(scope="module")
 def postgresql():

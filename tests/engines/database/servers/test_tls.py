@@ -12,8 +12,6 @@ from caveau.engines.database.servers.http import HttpApi
 from caveau.engines.database.servers.tls import BundleSettings, bundle_context
 from caveau.tests.server.conftest import CertificateAuthority
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture(scope="module")
 def bundles(tmp_path_factory):

@@ -9,7 +9,6 @@ from caveau.tests.engines.pki.acme.client import AcmeResponse, Client, b64, csr
 from caveau.tests.engines.pki.acme.dns_server import serve_dns
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
 KELVIN = "\N{KELVIN SIGN}.example"
 
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from caveau.common.errors import PermissionDenied
 
-pytestmark = pytest.mark.heavy
-
 HOUR, DAY = 3600, 86400
 
 

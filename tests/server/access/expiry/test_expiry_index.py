@@ -12,8 +12,6 @@ from caveau.storage.store import Store
 from caveau.tests.server.harness import Server, SlowStore
 from caveau.tests.storage.doubles import PlainCipher
 
-pytestmark = pytest.mark.heavy
-
 PREFIX = "namespaces/abc/"
 EXPIRE_PREFIX = "sys/expire/"
 

@@ -4,10 +4,6 @@ from __future__ import annotations
 
 import json
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def test_a_fraction_of_a_second_is_not_unlimited(api, cli):
     def lifetimes(ttl):

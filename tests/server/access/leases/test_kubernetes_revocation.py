@@ -8,8 +8,6 @@ from caveau.tests.cli.stub import StubResponse, serving
 from caveau.tests.engines.kubernetes.conftest import populate
 from caveau.tests.engines.kubernetes.test_credentials import BOUND, created_objects
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def cluster():

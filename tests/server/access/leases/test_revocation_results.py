@@ -6,7 +6,7 @@ from caveau.tests.support.postgresql import cluster
 from caveau.tests.support.waiting import until
 from redis import Redis
 
-pytestmark = [pytest.mark.heavy, pytest.mark.peer]
+pytestmark = pytest.mark.peer
 
 
 @pytest.fixture(scope="module")

@@ -6,8 +6,6 @@ import json
 
 import pytest
 
-pytestmark = pytest.mark.heavy
-
 
 def token_with(api, path, **constraints):
     policy = {"path": {path: {"capabilities": ["create", "read", "update"], **constraints}}}

@@ -5,7 +5,7 @@ import json
 import pytest
 from caveau.tests.support.csr import csr
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 
 
 @pytest.fixture

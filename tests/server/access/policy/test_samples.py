@@ -2,13 +2,10 @@
 
 from itertools import product
 
-import pytest
 from caveau.server.access.policy.paths import PathRules
 from caveau.server.access.policy.samples import relative_to, rule_segments, sample_names
 from hypothesis import given
 from hypothesis import strategies as st
-
-pytestmark = pytest.mark.heavy
 
 PATTERNS = st.builds(
     lambda segments, end: "/".join(segments) + end,

@@ -7,8 +7,6 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU, clean_environment
 
-pytestmark = pytest.mark.heavy
-
 SECRET = "secret/data/safe"
 
 

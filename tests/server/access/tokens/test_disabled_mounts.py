@@ -7,8 +7,6 @@ from caveau.common.errors import PermissionDenied
 from caveau.server.access.leases import revocations
 from caveau.tests.server.cluster.fake import cluster
 
-pytestmark = pytest.mark.heavy
-
 USERS = 10
 
 

@@ -11,8 +11,6 @@ from caveau.server.access.tokens.tokens import TokenEntry, lease_id
 from caveau.tests.server.harness import Server
 from caveau.tests.support.problems import appears, clears
 
-pytestmark = pytest.mark.heavy
-
 MAKER = 'path "auth/token/create" { capabilities = ["update"] }'
 ENDING = "namespaces/root/sys/token/ending/"
 

@@ -10,8 +10,6 @@ from caveau.server.audit.anomalies import detector as module
 from caveau.server.audit.anomalies.access import Access
 from caveau.server.audit.anomalies.detector import Detector, detect_anomalies
 
-pytestmark = pytest.mark.heavy
-
 START = 1_750_000_000.0
 
 

@@ -9,8 +9,6 @@ from caveau.tests.support.peers import CAVEAU, clean_environment
 from caveau.tests.support.waiting import until
 from caveau.tests.support.webhooks import CONTROL, HOOK, WATCH, receives
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def ann(api, webhook_settings):

@@ -7,11 +7,8 @@ import json
 import queue
 import threading
 
-import pytest
 from caveau.tests.support.killing import Caveau
 from caveau.tests.support.waiting import until
-
-pytestmark = pytest.mark.heavy
 
 
 def test_no_event_is_lost_when_the_server_is_killed(tmp_path):

@@ -12,8 +12,6 @@ from caveau.server.events import subscription
 from caveau.server.namespaces.events import Event
 from caveau.tests.server.events.webhooks.conftest import HOOK, wait_for_pending, write
 
-pytestmark = pytest.mark.heavy
-
 ROUNDS = 20  # Per seed.
 LAST = 'path "kv-v2/data/last" { capabilities = ["list", "subscribe"] subscribe_event_types = ["*"] }'
 APPROVED = 'factor "x" { %s identity { group_names = ["managers"] } }'

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from caveau.tests.support.api import Api
 from caveau.tests.support.peers import caveau_server
 from caveau.tests.support.released import python
 from caveau.tests.support.webhooks import receives, watch
-
-pytestmark = pytest.mark.heavy
 
 PLUGINS = '''
 from caveau.auth.sdk import Request, Response, RoleName, StoredRole, StoredRoles, TokenParams, update

@@ -26,8 +26,6 @@ from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log
 from caveau.tests.server.identity.oidc.conftest import CALLBACK, Provider
 from caveau.tests.server.identity.passkeys.conftest import PasskeyServer
 
-pytestmark = pytest.mark.heavy
-
 TOTP_KEY = Totp("JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP")
 ENTITY = "identity/entity/id/"
 USER_KINDS = [kind for kind in KINDS if kind.folder != MACHINE_CERTIFICATES]  # See machines/test_certificates.py.

@@ -19,8 +19,6 @@ from caveau.tests.support.tools import needs_cel
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 
-pytestmark = pytest.mark.heavy
-
 MIA, ROLE = "auth/userpass/users/mia", "auth/approle/role/nas"
 GRANTS = {"kv/": "reader"}
 KINDS = ["service", "batch"]

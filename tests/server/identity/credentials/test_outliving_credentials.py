@@ -7,8 +7,6 @@ from caveau.tests.support.api import Api
 from caveau.tests.support.oidc_application import Application, log_in_with_role
 from caveau.tests.support.peers import caveau_server
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def restoring_api(tmp_path):

@@ -21,7 +21,6 @@ from caveau.tests.server.snapshots.snapshotting import restore, save
 from caveau.tests.server.sys.test_raft import on_raft
 from caveau.tests.support.peers import free_port
 
-pytestmark = pytest.mark.heavy
 server = test_credentials.server
 SESSIONS = "Open database sessions"
 REMOVE_PEER, RESTORE = "operator raft remove-peer", "Restoring a snapshot from before an offboarding"

@@ -3,9 +3,6 @@
 from __future__ import annotations
 
 import bcrypt
-import pytest
-
-pytestmark = pytest.mark.heavy
 
 _QUICK_HASH = bcrypt.hashpw(b"secret", bcrypt.gensalt(4)).decode()
 

@@ -2,10 +2,6 @@
 
 from __future__ import annotations
 
-import pytest
-
-pytestmark = pytest.mark.heavy
-
 
 def entity_of(api, role, role_id):
     api.write(f"auth/approle/role/{role}", {"role_id": role_id})

@@ -14,8 +14,6 @@ from caveau.tests.support.second_factors import (
     start_login,
 )
 
-pytestmark = pytest.mark.heavy
-
 ALIAS_CHANGES = pytest.mark.parametrize(
     ("method", "body"), [("DELETE", None), ("POST", {"name": "eve"})], ids=["delete", "rename"]
 )

@@ -7,8 +7,6 @@ import subprocess
 import pytest
 from caveau.tests.support.peers import CAVEAU
 
-pytestmark = pytest.mark.heavy
-
 WIFI, DIARY = "secret/data/home/wifi", "secret/data/home/diary"
 NEEDS_OPTIONS = 'path "%s" {\n capabilities = ["create", "update"]\n required_parameters = ["options"]\n}\n'
 

@@ -5,8 +5,6 @@ from __future__ import annotations
 import pytest
 from caveau.tests.support.machines import add, log_in, unwrap
 
-pytestmark = pytest.mark.heavy
-
 
 def report(api, token, failure=""):
     body = {"host": "root@nas", "projects": {"/srv/app": {"secrets": {"secret/app": 1}, "failure": failure}}}

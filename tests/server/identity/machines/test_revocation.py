@@ -2,11 +2,8 @@
 
 from __future__ import annotations
 
-import pytest
 from caveau.tests.support.machines import add, log_in, unwrap
 from caveau.tests.support.webhooks import WATCH
-
-pytestmark = pytest.mark.heavy
 
 
 def test_offboarding_ends_unused_join_codes_but_not_joined_hosts(api):

@@ -13,8 +13,6 @@ from caveau.framework.totp import Totp, parse_url
 from caveau.server.identity.mfa.factors import CredentialVerifier
 from caveau.tests.server.identity.accounts import allow
 
-pytestmark = pytest.mark.heavy
-
 GENERATE = "identity/mfa/method/totp/generate"
 SERVER = Path(caveau.__file__).parent / "server"
 WRITERS = {

@@ -23,8 +23,6 @@ from caveau.tests.support.second_factors import (
     user_with_passkey,
 )
 
-pytestmark = pytest.mark.heavy
-
 
 def user_with_app(api):
     auth = api.log_in("ann")

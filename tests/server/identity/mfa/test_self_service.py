@@ -11,8 +11,6 @@ from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.identity.mfa.factors import CredentialVerifier
 
-pytestmark = pytest.mark.heavy
-
 SELF = "identity/mfa/self/"
 
 

@@ -6,11 +6,8 @@ import base64
 import json
 
 import jwt
-import pytest
 import requests
 from caveau.tests.support.oidc_application import CALLBACK, PROVIDER, Application, claims_of, log_in_with_role
-
-pytestmark = pytest.mark.heavy
 
 
 def session(api, name="ann", **settings):

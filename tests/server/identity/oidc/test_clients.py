@@ -7,8 +7,6 @@ from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.tests.server.identity.accounts import allow
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
-pytestmark = pytest.mark.heavy
-
 ALL_SCOPES = "openid profile email groups"
 
 

@@ -7,8 +7,6 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.tests.server.identity.oidc.conftest import unverified_claims
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 
 

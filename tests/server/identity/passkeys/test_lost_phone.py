@@ -4,8 +4,6 @@ import pytest
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
 from caveau.tests.support.second_factors import add_passkey, passkey_login, start_login, user_with_passkey
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 def device(api):

@@ -13,8 +13,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 ENTITY, ALIAS, ANN = "identity/entity/id/", "identity/entity-alias", "auth/userpass/users/ann"
 CHANGE = {"password": PASSWORD, "new_password": "another"}
 EVENTS = {"reset-password": {}, "lost-phone": {}, "offboard": {}, "sessions/revoke": {"all": True}}

@@ -19,8 +19,6 @@ from cryptography.hazmat.primitives.asymmetric.utils import Prehashed
 
 from .conftest import CONFIGS
 
-pytestmark = pytest.mark.heavy
-
 INPUT = base64.b64encode(b"release 1.0").decode()
 SECRET, TOKEN = "wJalrXUtnFEMI/K7MDENG", "FwoGZXIvYXdzEXAMPLE"
 

@@ -18,8 +18,6 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from cryptography.x509 import ocsp
 from pkcs11.util.ec import encode_named_curve_parameters
 
-pytestmark = pytest.mark.heavy
-
 MODULE, PIN = "/usr/lib/softhsm/libsofthsm2.so", "73519"
 CONFIGS = "sys/external-keys/configs"
 HSM = {"plugin": "pkcs11", "lib": "softhsm", "token_label": "keys", "pin": PIN}

@@ -15,8 +15,6 @@ from cryptography.hazmat.primitives.serialization import load_pem_public_key
 from .conftest import CONFIGS
 from .test_external_keys import HSM, module  # noqa: F401
 
-pytestmark = pytest.mark.heavy
-
 INPUT = base64.b64encode(b"release 1.0").decode()
 DIGEST = base64.b64encode(hashlib.sha256(b"release 1.0").digest()).decode()
 SHA256 = hashes.SHA256()

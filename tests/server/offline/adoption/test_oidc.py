@@ -15,8 +15,6 @@ from .conftest import restart
 from .old_data import mount
 from .test_identity import bucket, entity
 
-pytestmark = pytest.mark.heavy
-
 DAY_NANOSECONDS = 86_400 * 1_000_000_000
 
 

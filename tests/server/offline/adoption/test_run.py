@@ -22,8 +22,6 @@ from caveau.storage.vault_data import FileSource, Unreadable, WrongKeys
 from caveau.tests.server.offline.adoption.old_data import OldData, mount
 from caveau.tests.support.postgresql import Cluster
 
-pytestmark = pytest.mark.heavy
-
 OLD = {
     "core/mounts/u1": mount("strange/", "no-such-engine", "u1"),
     "logical/u1/a/b": b"kept",

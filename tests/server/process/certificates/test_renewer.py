@@ -25,8 +25,6 @@ from caveau.tests.server.sockets import serving
 from cryptography import x509
 from cryptography.x509.verification import PolicyBuilder, Store
 
-pytestmark = pytest.mark.heavy
-
 DAY = 86400
 
 

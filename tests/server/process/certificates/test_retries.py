@@ -11,8 +11,6 @@ from caveau.server.http.listeners import Listener
 from caveau.server.process.certificates.renewer import CertificateRenewer
 from caveau.tests.server.harness import Server
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.fixture
 async def ca(tmp_path):

@@ -14,8 +14,6 @@ from caveau.tests.server.harness import Server
 from caveau.tests.server.overhttp import Client, serving
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 MB = 1_000_000
 PROXY = (ip_network("127.0.0.1/32"),)
 LARGE = orjson.dumps({"data": {str(number): "x" * 100_000 for number in range(20)}})

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 import threading
 
-import pytest
 from caveau.server.process.workers import shared_changes as module
 from caveau.server.process.workers.shared_changes import SharedChanges
 from hypothesis import given
 from hypothesis import strategies as st
-
-pytestmark = pytest.mark.heavy
 
 KEYS = st.lists(st.text(st.characters(exclude_categories=["Cs"]), max_size=40), max_size=8)
 

@@ -22,8 +22,6 @@ from caveau.tests.support.gate import Visitor, protect
 from caveau.tests.support.peers import Server
 from caveau.tests.support.waiting import until
 
-pytestmark = pytest.mark.heavy
-
 WORKERS = 2
 CLIENTS = 9  # Enough for every process to get some.
 TEXT = base64.b64encode(b"x" * 64).decode()
@@ -270,7 +268,6 @@ def test_a_worker_that_dies_is_replaced(team):
     assert team.statuses("GET", "secret/config") == {200}
 
 
-@pytest.mark.end_to_end
 def test_audit_devices_log_the_requests_of_all_workers(start, tmp_path):
     team = start()
     log = tmp_path / "audit.log"

@@ -9,8 +9,6 @@ from caveau.tests.storage.repair.stores import overwrite
 
 from .conftest import write_snapshot
 
-pytestmark = pytest.mark.heavy
-
 ROOT = "namespaces/root/"
 
 

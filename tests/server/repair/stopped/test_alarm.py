@@ -10,8 +10,6 @@ from caveau.storage.repair.sqlite_files import prepare_sqlite
 
 from .test_run import zero_page_of
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize("revoke", [True, False])
 def test_a_second_repair_keeps_a_pending_revocation_of_all_tokens(history, files, revoke):

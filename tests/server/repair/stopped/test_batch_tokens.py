@@ -9,8 +9,6 @@ from caveau.tests.storage.repair.stores import overwrite
 from .conftest import snapshot_of
 from .test_run import zero_page_of
 
-pytestmark = pytest.mark.heavy
-
 GENERATION = "namespaces/root/sys/token/batch-generation"
 
 

@@ -18,8 +18,6 @@ from caveau.tests.storage.repair.stores import overwrite
 from .contract import check, repair_both_ways, repair_stopped
 from .model import DAMAGED, DENIED, record_model
 
-pytestmark = pytest.mark.heavy
-
 FAULTS = FLIPPED_BIT, GARBLED_ENTRIES, OVERWRITTEN_SECTORS, UNREADABLE_SECTOR = "bit", "entries", "sectors", "EIO"
 SECTOR_BYTES = 512
 

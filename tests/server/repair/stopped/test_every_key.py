@@ -28,7 +28,7 @@ from caveau.tests.storage.repair.stores import overwrite, write_sqlite
 
 from .conftest import History, snapshot_of
 
-pytestmark = [pytest.mark.heavy, pytest.mark.slow]
+pytestmark = pytest.mark.slow
 server, new_server = test_credentials.server, test_credentials.new_server
 
 

@@ -37,8 +37,6 @@ from caveau.tests.support.tools import require_success
 
 from .test_run import INTERIOR_PAGE, both_kinds, damage_header, zero_page_of
 
-pytestmark = pytest.mark.heavy
-
 NOBODY = 65534
 
 

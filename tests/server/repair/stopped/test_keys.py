@@ -23,8 +23,6 @@ from caveau.tests.storage.repair.stores import overwrite
 from .conftest import snapshot_of
 from .test_run import zero_page_of
 
-pytestmark = pytest.mark.heavy
-
 
 def static_seal():
     return SealGroup({"static": StaticSeal("a", {"a": bytes(32)})})

@@ -9,8 +9,6 @@ from caveau.tests.storage.repair.stores import overwrite
 
 from .conftest import snapshot_of
 
-pytestmark = pytest.mark.heavy
-
 
 @pytest.mark.parametrize("lost", ["token/parent/", "lease/token/", "the parent"])
 def test_a_child_and_a_lease_do_not_outlive_their_token(history, files, tmp_path, lost):

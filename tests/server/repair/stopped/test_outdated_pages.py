@@ -14,8 +14,6 @@ from caveau.tests.storage.repair.stores import overwrite, write_raft
 
 from .conftest import snapshot_of
 
-pytestmark = pytest.mark.heavy
-
 EMPTY_LEAF = (bytes([10, 0, 0, 0, 0]) + PAGE_BYTES.to_bytes(2)).ljust(PAGE_BYTES, b"\0")
 
 

@@ -4,7 +4,6 @@ import asyncio
 import json
 from contextlib import asynccontextmanager
 
-import pytest
 from caveau.storage.repair.location import Location
 from caveau.tests.server.damaging import forget
 from caveau.tests.server.identity.accounts import add_user, log_in
@@ -13,8 +12,6 @@ from caveau.tests.server.snapshots.snapshotting import on_disk, save
 from caveau.tests.storage.repair.stores import overwrite
 
 from .conftest import History
-
-pytestmark = pytest.mark.heavy
 
 
 @asynccontextmanager

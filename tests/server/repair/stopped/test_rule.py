@@ -20,8 +20,6 @@ from .conftest import snapshot_of
 from .contract import generate_root_token
 from .test_run import both_kinds, read_secret, zero_page_of
 
-pytestmark = pytest.mark.heavy
-
 
 def destroy(location, history, *suffixes):
     for suffix in suffixes:

@@ -32,8 +32,6 @@ from caveau.tests.storage.repair.stores import ALONE, contents, flip, overwrite,
 
 from .conftest import write_snapshot
 
-pytestmark = pytest.mark.heavy
-
 INTERIOR_PAGE = 2
 both_kinds = pytest.mark.parametrize("kind", ["raft", "sqlite"])
 

@@ -12,8 +12,6 @@ from caveau.tests.server.repair.test_damaged_entries import repair, verify
 from caveau.tests.storage.repair.stores import overwrite
 from caveau.tests.support.waiting import eventually
 
-pytestmark = pytest.mark.heavy
-
 each_marker = pytest.mark.parametrize("prefix", [FRONTIER_PREFIX, DISABLED_MOUNTS_PREFIX], ids=["tree", "mount"])
 
 

@@ -24,7 +24,7 @@ from caveau.tests.storage.repair.stores import flip
 from .test_keys import static_seal
 from .test_run import zero_page_of
 
-pytestmark = [pytest.mark.heavy, pytest.mark.parametrize("kind", ["raft", "sqlite"])]
+pytestmark = pytest.mark.parametrize("kind", ["raft", "sqlite"])
 
 
 @asynccontextmanager

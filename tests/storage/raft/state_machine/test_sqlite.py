@@ -21,8 +21,6 @@ from caveau.storage.raft.state_machine.writer import Writer
 from hypothesis import given
 from hypothesis import strategies as st
 
-pytestmark = pytest.mark.heavy
-
 CRITICAL_KEY = "keyring"
 
 

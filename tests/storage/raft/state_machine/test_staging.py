@@ -20,8 +20,6 @@ from caveau.tests.support.waiting import eventually
 
 from ..cluster import cluster
 
-pytestmark = pytest.mark.heavy
-
 
 def entry(index: int, kind: EntryKind = EntryKind.BATCH, **rows: bytes | None) -> Entry:
     plain = {EntryKind.RESTORE: commands.RESTORE, EntryKind.DROP: commands.DROP}
