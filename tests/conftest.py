@@ -25,6 +25,7 @@ from caveau.tests.support.rabbitmq import RabbitMq, rabbitmq_node
 from caveau.tests.support.steps import step_limit  # noqa: F401 - a fixture
 from hypothesis import settings
 from hypothesis.internal.conjecture import providers
+from hypothesis.internal.entropy import deterministic_PRNG
 
 _PR_SET_DUMPABLE = 4
 _PEER_FIXTURES = {"chromium", "kubernetes", "ldap", "postgresql", "rabbitmq", "radius", "ui"}
@@ -61,6 +62,8 @@ def pytest_collection() -> None:
 
 
 def pytest_collection_finish() -> None:
+    with deterministic_PRNG():  # Hypothesis checks who refers to its new generator, and cannot see frozen objects.
+        pass
     gc.freeze()
     gc.set_threshold(50_000)  # Each test creates a server and discards it, so most collections would find little.
     gc.enable()

@@ -485,13 +485,14 @@ async def test_an_interrupted_rotation(server, ldap, monkeypatch):
     """The directory has accepted the new password, but this server initially fails to store it."""
     from caveau.auth.ldap import LdapLogins
 
-    def broken(*args, **options):
+    def fail_once(*args, **options):
+        monkeypatch.setattr(LdapLogins, "_store_password", real)  # The recovery can begin before the request has ended.
         raise RuntimeError("power failure")
 
-    with monkeypatch.context() as patch:
-        patch.setattr(LdapLogins, "_store_password", broken)
-        with pytest.raises(RuntimeError):
-            await server.call("update", MOUNT + "config/rotate-root")
+    real = LdapLogins._store_password
+    monkeypatch.setattr(LdapLogins, "_store_password", fail_once)
+    with pytest.raises(RuntimeError):
+        await server.call("update", MOUNT + "config/rotate-root")
     try:
         await server.wait_for_intents()
         await login(server)
