@@ -167,13 +167,13 @@ async def test_a_root_user_without_a_password_gets_one(database, monkeypatch):
     settings = {"plugin_name": "mysql-database-plugin", "connection_url": database.settings["connection_url"]}
     await server.call("update", "database/config/my", {**settings, "username": "open"})
 
-    async def fail(*_):
+    async def fail_once(*_):
+        monkeypatch.undo()  # The recovery can begin before the request has ended.
         raise DatabaseFailed("interrupted")
 
-    with monkeypatch.context() as patch:
-        patch.setattr(MySql, "set_credential", fail)
-        with pytest.raises(DatabaseFailed):
-            await server.call("update", "database/rotate-root/my")
+    monkeypatch.setattr(MySql, "set_credential", fail_once)
+    with pytest.raises(DatabaseFailed):
+        await server.call("update", "database/rotate-root/my")
     await server.wait_for_intents()
     await server.call("update", "database/rotate-root/my")
     with pytest.raises(pymysql.OperationalError):
