@@ -92,7 +92,6 @@ def test_every_route_is_restricted_through_a_worker(tmp_path):
             assert_every_route_is_restricted(full, Api(replace(full.server, address=f"http://127.0.0.1:{port}")))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("standby", [V0_10], indirect=True)
 def test_an_active_node_without_login_listeners_serves_nothing(standby):
     full, outside = standby
