@@ -89,4 +89,6 @@ class _OnlyTier(_OnlyFiles):
         if is_whole_tier and (missing := self._tiers.required[self._tier] - collected):
             message = f"These tests are required, but do not exist or are marked long: {', '.join(sorted(missing))}"
             config.hook.pytest_collectreport(report=pytest.CollectReport("tests/tiers", "failed", message, []))
-        items[:] = [item for item in items if self._tiers.of(item) is self._tier]
+        tiers = {item: self._tiers.of(item) for item in items}
+        config.hook.pytest_deselected(items=[item for item in items if tiers[item] is not self._tier])
+        items[:] = [item for item in items if tiers[item] is self._tier]
