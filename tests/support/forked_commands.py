@@ -39,8 +39,11 @@ def directory() -> Path:
     client_file = Path(__file__).with_name("fork_client.py")
     client = shlex.join([sys.executable, "-I", "-S", str(client_file), str(path / "socket")])
     real = shlex.quote(str(Path(sys.executable).with_name("caveau")))
+    # A fork would have this process's network and files, and not those of a caller in other namespaces.
+    is_here = " && ".join(f"[ /proc/self/ns/{kind} -ef /proc/{os.getpid()}/ns/{kind} ]" for kind in ("mnt", "net"))
     scripts = {
-        "caveau": f'case $1 in {_OWN_PROCESS_COMMANDS}) exec {real} "$@" ;; esac\nexec {client} {_CLI} "$@"',
+        "caveau": f'case $1 in {_OWN_PROCESS_COMMANDS}) ;; *) {is_here} && exec {client} {_CLI} "$@" ;; esac\n'
+        f'exec {real} "$@"',
         "forked-python": f'exec {client} "$3"',
     }
     for name, script in scripts.items():
