@@ -50,7 +50,8 @@ def locking(directory):
     """Return whether each process of the server has locked memory."""
     main = psutil.Process(int((directory / "pid").read_text()))
     statuses = (directory.joinpath(f"/proc/{each.pid}/status").read_text() for each in (main, *main.children(True)))
-    return [int(status.partition("VmLck:")[2].split()[0]) > 0 for status in statuses]
+    # A helper that has just exited, such as the snapshot verifier, has no memory.
+    return [int(status.partition("VmLck:")[2].split()[0]) > 0 for status in statuses if "VmLck:" in status]
 
 
 def unsealed(server):
