@@ -47,11 +47,16 @@ class Aws:
 
         self.endpoint = endpoint
         self.iam, self.sts = iam_backends[ACCOUNT]["aws"], sts_backends[ACCOUNT]["aws"]
-        self.iam.reset()  # moto keeps the accounts of earlier servers in this process
-        self.server = self.user("caveau", _ANY)
+        self.reset()  # moto keeps the accounts of earlier servers in this process
         self.key = RSA
         self._x509 = _certificate(self.key)
         self.certificate = self._x509.public_bytes(serialization.Encoding.PEM).decode()
+
+    def reset(self) -> None:
+        """Delete all users, roles and sessions, and create the server's user."""
+        self.iam.reset()
+        self.sts.reset()
+        self.server = self.user("caveau", _ANY)
 
     @cached_property
     def ec2(self) -> Any:

@@ -26,13 +26,19 @@ MOUNT = "auth/aws/"
 
 
 @pytest.fixture(scope="module")
-def amazon():
+def moto():
     with only_loopback(**ENVIRONMENT), aws() as account:
-        account.ann = account.user("ann", path="/people/")
-        account.web = account.role("web", "/apps/")
-        account.pod = account.session(account.web, "pod-1")
-        account.machine = account.instance("web")
         yield account
+
+
+@pytest.fixture
+def amazon(moto):
+    moto.reset()
+    moto.ann = moto.user("ann", path="/people/")
+    moto.web = moto.role("web", "/apps/")
+    moto.pod = moto.session(moto.web, "pod-1")
+    moto.machine = moto.instance("web")
+    return moto
 
 
 @pytest.fixture

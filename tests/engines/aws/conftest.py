@@ -50,10 +50,18 @@ class Engine:
 
 
 @pytest.fixture(scope="module")
-def amazon() -> Iterator[tuple[Aws, StrictIam]]:
+def moto() -> Iterator[tuple[Aws, StrictIam]]:
     with only_loopback(**ENVIRONMENT), aws() as mock_aws:
-        mock_aws.iam.create_policy("", "/", json.dumps(POLICY), "managed", {})
         yield mock_aws, StrictIam(mock_aws)
+
+
+@pytest.fixture
+def amazon(moto: tuple[Aws, StrictIam]) -> tuple[Aws, StrictIam]:
+    mock_aws, strict = moto
+    mock_aws.reset()
+    strict.reset()
+    mock_aws.iam.create_policy("", "/", json.dumps(POLICY), "managed", {})
+    return moto
 
 
 @pytest.fixture
@@ -65,7 +73,4 @@ async def engine(amazon: tuple[Aws, StrictIam]) -> AsyncIterator[Engine]:
     await harness.configure()
     harness.iam.reset()
     yield harness
-    harness.iam.reset()
-    for name in harness.users():  # after a failed test
-        del harness.amazon.iam.users[name]
     await server.seal()

@@ -19,12 +19,20 @@ EXPIRED = {"__type": "ExpiredTokenException", "message": f"The security token is
 
 
 @pytest.fixture(scope="session")
-def kms() -> Iterator[KmsFixture]:
+def endpoint() -> Iterator[str]:
     from moto.server import ThreadedMotoServer
 
     server = ThreadedMotoServer("127.0.0.1", 0, verbose=False)
     server.start()
-    endpoint = "http://{}:{}".format(*server.get_host_and_port())
+    yield "http://{}:{}".format(*server.get_host_and_port())
+    server.stop()
+
+
+@pytest.fixture
+def kms(endpoint: str) -> Iterator[KmsFixture]:
+    from moto.kms.models import kms_backends
+
+    kms_backends.reset()
     client = Session().create_client(
         "kms", region_name="eu-west-1", endpoint_url=endpoint, aws_access_key_id="a", aws_secret_access_key="b"
     )
@@ -58,7 +66,6 @@ def kms() -> Iterator[KmsFixture]:
             rotate_key=lambda: client.update_alias(AliasName="alias/unseal", TargetKeyId=new_key()),
             secrets=(SECRET, TOKEN),
         )
-    server.stop()
 
 
 class TestAwsKms(Conformance):

@@ -71,7 +71,7 @@ class FakeAzure:
         return {"access_token": TOKEN, "expires_on": str(int(time.time()) + 3600), "token_type": "Bearer"}
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
     azure, authority = FakeAzure(), CertificateAuthority(tmp_path_factory.mktemp("azure"))
     pair, context = authority.issue("azure"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)

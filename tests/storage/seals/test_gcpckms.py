@@ -75,7 +75,7 @@ def write_service_account(file: Path, private: rsa.RSAPrivateKey, address: str) 
     return str(file)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
     google, folder = FakeGoogle(), tmp_path_factory.mktemp("google")
     with (

@@ -78,7 +78,7 @@ def write_profile(folder: Path, private: rsa.RSAPrivateKey) -> str:
     return str(folder / "config")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture
 def kms(tmp_path_factory: pytest.TempPathFactory) -> Iterator[KmsFixture]:
     oracle = FakeOracle()
     with (
