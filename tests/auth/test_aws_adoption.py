@@ -13,7 +13,7 @@ from caveau.tests.support.adopting import adopt_mount
 
 from .adopted import renew
 from .amazon import ACCOUNT, REGION, iam_login_params
-from .test_aws import amazon, login  # noqa: F401
+from .test_aws import amazon, login, moto  # noqa: F401
 
 KEY = "the-key-of-the-role"
 LATER, BEFORE, NEVER = "2100-01-01T00:00:00Z", "2026-01-02T03:04:05Z", "0001-01-01T00:00:00Z"
