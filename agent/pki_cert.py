@@ -35,11 +35,12 @@ class Call(Protocol):
 
 
 class _Assignment(NamedTuple):
-    """The certificate of one call, and when to replace it."""
+    """The certificate of one call, and when to replace it. It has replaced one because of ``revoked_chain``."""
 
     certificate: IssuedCertificate
     due: float
     has_lease: bool = False
+    revoked_chain: tuple[str, ...] = ()
 
 
 class PkiCertificates:
@@ -64,12 +65,17 @@ class PkiCertificates:
         held = self._assigned.get(key) or self._restore(client, key, destination)
         if not held or held.has_lease or held.due <= self._clock() or _is_revoked(client, key, held.certificate):
             return self._issue(client, key)
+        # If the replacement is from the same CA, another one would be too, until the mount's default issuer changes.
+        if (revoked_chain := _revoked_chain(client, key, held.certificate)) not in ((), held.revoked_chain):
+            return self._issue(client, key, revoked_chain)
         self._assigned[key] = held
-        # A certificate from a file may have a lease of the previous agent's token, so check it again later.
+        return self._until_next_check(held)
+
+    def _until_next_check(self, held: _Assignment) -> HeldSecret:
         check = plan_reread(self._clock(), self._config.static_secret_render_interval)
         return HeldSecret(_to_struct(held.certificate), check._replace(due=min(held.due, check.due)))
 
-    def _issue(self, client: Client, key: Call) -> HeldSecret:
+    def _issue(self, client: Client, key: Call, revoked_chain: tuple[str, ...] = ()) -> HeldSecret:
         """Request a new certificate. Raises SecretNotFound if there is none, and TemplateError if it is unusable."""
         params = dict(key.given)
         if params.get("format") in ("der", "pkcs12_bundle"):
@@ -80,8 +86,9 @@ class PkiCertificates:
             if certificate := certificate_from_response(data):
                 ttl = max(certificate.time_at(1) - time.time(), 1.0)
                 plan = plan_renewal(self._clock(), ttl, 0, False, self._config.lease_renewal_threshold)
-                self._assigned[key] = _Assignment(certificate, plan.due, bool(response.get("lease_id")))
-                return HeldSecret(_to_struct(certificate), plan)
+                held = _Assignment(certificate, plan.due, bool(response.get("lease_id")), revoked_chain)
+                self._assigned[key] = held
+                return HeldSecret(_to_struct(certificate), plan) if held.has_lease else self._until_next_check(held)
             if not data.get("certificate"):
                 raise SecretNotFound(f"{key.path} did not return a certificate")
             self._unusable.add(key)  # Each retry would make the server issue and store another one.
@@ -132,6 +139,20 @@ def _to_struct(certificate: IssuedCertificate) -> Struct:
 def _is_revoked(client: Client, key: Call, certificate: IssuedCertificate) -> bool:
     route = _ISSUING_PATH.fullmatch(key.path)
     return bool(route and _public_data(client, f"{route['mount']}/cert/{certificate.serial}").get("revocation_time"))
+
+
+def _revoked_chain(client: Client, key: Call, certificate: IssuedCertificate) -> tuple[str, ...]:
+    """Return the IDs of the certificate's issuer and of the default if Caveau says that its chain is revoked."""
+    if (route := _ISSUING_PATH.fullmatch(key.path)) is None or not certificate.chain:
+        return ()
+    issuers = _public_data(client, f"{route['mount']}/issuers", {"list": "true"}).get("key_info") or {}
+    serial = IssuedCertificate(certificate.chain[0], "").serial
+    defaults = [id_ for id_, info in issuers.items() if info.get("is_default")]
+    for id_ in (id_ for id_, info in issuers.items() if info.get("serial_number") == serial):
+        data = _public_data(client, f"{route['mount']}/issuer/{id_}/json")
+        if data.get("chain_revoked") and certificate.chain[0] in PemBundle(data.get("certificate")).cas:
+            return id_, *defaults
+    return ()
 
 
 def _fetch_chain(client: Client, key: Call, cert: Certificate, files: PemBundle) -> tuple[Certificate, ...] | None:

@@ -12,7 +12,7 @@ import inspect
 import re
 import sys
 import typing
-from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager
 from dataclasses import field
 from typing import Any, ClassVar, Protocol, TypeVar, runtime_checkable
@@ -97,9 +97,12 @@ class System(Protocol):
     def signs_listener(self) -> bool:
         """Return whether this mount issues the server's own TLS certificate, so that clients trust its CA for it."""
 
+    async def listener_names(self) -> Collection[str]:
+        """Return the host names and addresses of the certificates that the server's nodes get from its own mounts."""
+
     async def is_chain_revoked(self, certificates: Sequence[bytes]) -> bool:
-        """Return whether a PKI mount of this namespace has revoked a certificate of a chain (DER, leaf first), or a CA
-        above its last one. The expiry of a lease does not count."""
+        """Return whether a PKI mount of this namespace or a parent has revoked a certificate of a chain (DER, leaf
+        first), or a CA above its last one. A disabled mount counts too, but the expiry of a lease does not."""
 
     def is_local(self) -> bool:
         """Return whether the mount was enabled with ``local``."""
@@ -172,7 +175,7 @@ class System(Protocol):
 
     async def account_deleted(self, req: Request, name: str, *, role_name: str = "") -> list[str]:
         """Revoke the tokens and leases of the deleted account with this alias name, except the caller's session, in the
-        transaction of ``req``. ``role_name`` adds the aliases with that metadata. Pass on the returned warnings."""
+        transaction of ``req``. ``role_name`` is only for AppRole. Pass on the returned warnings."""
 
     async def report_unconfirmed(self, path: str, internal: Mapping[str, Any], reason: str) -> None:
         """List a credential as abandoned, because it may still be valid in a system that the mount no longer reaches.
@@ -229,6 +232,7 @@ class CertificateAuthority(Protocol):
 
     async def has_revoked_certificate(self, storage: ReadView, der: bytes) -> bool: ...
     async def issuer_certificates(self, storage: ReadView, der: bytes) -> list[tuple[bytes, float]]: ...
+    def login_entries(self, storage: ReadView) -> AsyncIterator[tuple[dict[str, bytes], float]]: ...
 
 
 class Engine:

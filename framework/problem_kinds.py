@@ -216,6 +216,12 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
         dismiss_path="sys/problems/expiry/{subject}",
     ),
+    "shared_email": ProblemKind(
+        "Several users have the same email address",
+        "An application that finds its accounts by that address may take them for one person. Give each user an "
+        "address of their own, or remove it.",
+        ends_with_role=True,
+    ),
     "mount": ProblemKind(
         "A mount is out of service",
         "Fix the cause, and then run `caveau plugin reload -mounts=MOUNT`, or restart the server.",

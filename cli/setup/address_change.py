@@ -2,19 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import ipaddress
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple
 from urllib.parse import urlsplit
 
+from ...common.errors import InvalidRequest, StoreError
 from ..client import Client
 from ..errors import CommandError
 from ..flags import Flags
 from ..invocation import Invocation
-from . import joined_machines, own_ca, plan
+from . import damaged_data, joined_machines, own_ca, plan
 from .endpoint import Endpoint, requested_name, selects_tls
+from .service import Service
 from .site import Site, load_config
-from .snapshot import SavedAddress
+from .snapshot import SavedAddress, decrypted_data
 
 if TYPE_CHECKING:
     from ...server.config import ListenerConfig
@@ -123,6 +127,27 @@ def plan_change(site: Site, old: Endpoint, flags: Flags) -> AddressChange | None
     elif new.uses_own_ca and not flags.get_bool("new-ca") and (problem := own_ca.name_problem(site, new.host)):
         raise CommandError(problem, 1)
     return AddressChange(old, new)
+
+
+def check_no_machine_has_name(site: Site, runner: Service, host: str) -> None:
+    """Stop the server, and look for ``host`` in its data. If a machine has it, start it again and raise CommandError.
+
+    The server rejects such a name too, but only after its configuration has been changed.
+    """
+    from ...server.identity.machines.name_conflicts import forbid_machine_names
+
+    async def check() -> None:
+        async with decrypted_data(site) as view:
+            await forbid_machine_names(view, [host])
+
+    was_running = damaged_data.stop(runner)
+    try:
+        with suppress(StoreError):  # The start reports that.
+            asyncio.run(check())
+    except InvalidRequest as error:
+        if was_running:
+            runner.start(restart=False)
+        raise CommandError(f"Nothing was changed, because {error}", 1) from None
 
 
 def _check_proxy(site: Site, listener: ListenerConfig) -> None:

@@ -131,6 +131,8 @@ def _setup(run: Invocation, site: Site) -> int:
     else:
         if key:
             configuration.write_secret(site, site.unseal_key, key)
+        if change and complete and change.new.host != change.old.host:
+            address_change.check_no_machine_has_name(site, runner, change.new.host)
         changed, awaits_snapshot = site.system and installation.install(), False
         if site.system and not exists(site.config_file):
             certificate_sync.set_source(site, endpoint.certificate)

@@ -126,7 +126,7 @@ class LocalServer:
         None if damaged storage makes it unreadable.
         """
         try:
-            return self._client.request("GET", "pki/ca/pem").body
+            return self._client.request("GET", "pki/listener/ca/pem").body
         except APIError as error:
             return None if error.status == 500 else b""
 

@@ -56,7 +56,7 @@ def describe(site: Site, endpoint: Endpoint) -> str:
     text = terminal.wrap(
         "This REVOKES every CA of the mount pki/, turns off ACME there, and creates a new CA for these domains and "
         f"networks: {', '.join((*ca['permitted_dns_domains'], *ca['permitted_ip_ranges']))}. Certificates from the old "
-        "CA can then no longer log in to the root namespace, and you must install the new CA on each device that "
+        "CA can then no longer log in, and you must install the new CA on each device that "
         "trusts the old one."
     )
     return f"\n{text}" + (f"\n{joined_machines.warning(site)}" if endpoint.uses_own_ca else "")
@@ -90,8 +90,8 @@ def replace(site: Site, client: Client) -> list[str]:
             if entry["type"] == "cert"
         ),
         *(
-            f"The cert auth method in the namespace {printable(namespace)} and below it still accepts the old CA. If "
-            "a role there has it, give that role the new one."
+            f"If a role of the cert auth method in the namespace {printable(namespace)} or below it has the old CA, "
+            "give it the new one."
             for namespace in client.list_keys("sys/namespaces")
         ),
         *(
@@ -114,11 +114,10 @@ def replace(site: Site, client: Client) -> list[str]:
 def _replace_issuers(site: Site, client: Client, ca: dict[str, Any]) -> str:
     """Create the CA, revoke the saved one and all others whose key the mount has, and return the new one's name.
 
-    The old CAs are revoked last, so that a failure never leaves the server without one. They are not deleted, because
-    only their revocation keeps their certificates from logging in at a role of the cert auth method that trusts them.
+    The old CAs are revoked last, so that a failure never leaves the server without one. Their revocation keeps their
+    certificates from logging in at a role of the cert auth method that trusts them.
     """
     from ...server.process.certificates.pair import CertificatePair
-    from ...server.process.certificates.setup_ca import REPLACEMENT_UNIT
 
     saved_ids = {}
     if saved := CertificatePair.read(str(site.ca_file)):  # it may have been deleted from the mount after the leak
@@ -129,9 +128,10 @@ def _replace_issuers(site: Site, client: Client, ca: dict[str, Any]) -> str:
     # The mount's max_lease_ttl, which may have been lowered since the setup, would shorten a ttl, but not a not_after.
     not_after = rfc3339(int(time.time()) + _LIFETIME_SECONDS)
     # The mount's URLs would stay in the certificate for good, and may be an attacker's or have the server's old name.
-    body = ca | {"common_name": name, "ou": REPLACEMENT_UNIT, "ttl": 0, "not_after": not_after, "exclude_urls": True}
+    body = ca | {"common_name": name, "ttl": 0, "not_after": not_after, "exclude_urls": True}
     root = client.request_data("POST", "pki/root/generate/internal", body=body)
     client.write("pki/config/issuers", {"default": root["issuer_id"]})
+    client.write("pki/config/setup-ca", {"issuer_ref": root["issuer_id"]})
     client.write("pki/config/keys", {"default": root["key_id"]})
     for id_, issuer in client.request_data("LIST", "pki/issuers")["key_info"].items():
         if id_ in saved_ids or issuer["key_id"] not in ("", root["key_id"]):

@@ -100,7 +100,7 @@ def _tls_advice(site: Site, local_server: LocalServer) -> str:
         advice += (
             f" Its SHA-256 fingerprint is:\n\n  {fingerprint}\n\n"
             "On a phone, open this link for instructions. Expect a certificate warning until the CA is trusted:\n\n"
-            f"{_url_with_qr_code(f'{local_server.address}/ui/#/trust/pki')}"
+            f"{_url_with_qr_code(f'{local_server.address}/ui/#/trust/pki/listener')}"
         )
     return advice
 

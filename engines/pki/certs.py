@@ -17,7 +17,7 @@ from ...framework.routes import list_, read
 from ...framework.vault_types import serial_problem
 from . import crl_builder, pem
 from .apple_profile import CONTENT_TYPE, build_profile
-from .authorities import DEFAULT
+from .authorities import DEFAULT, Issuer
 from .conditional_requests import conditional
 from .crl_store import DELTA, WHOLE, CrlStore
 from .keypairs import PublicKey, key_type_and_bits
@@ -62,13 +62,19 @@ class CertRoutes(CrlStore):
         issuer = (await self.authorities(req.storage)).require_issuer(DEFAULT, InvalidRequest)  # as in Vault
         return _certificate_data(issuer.der)
 
+    @read("listener/cert/ca", auth=False, not_in_vault=True)
+    async def read_listener_certificate(self, req: Request, p: NoParams) -> dict[str, Any]:
+        """Show the CA that signs the server's own certificate (no token needed)."""
+        return _certificate_data(_required(await self._requested_chain(req))[0].der)
+
     @read("cert/ca_chain", auth=False)
+    @read("listener/cert/ca_chain", auth=False, not_in_vault=True)
     async def read_default_chain(self, req: Request, p: NoParams) -> dict[str, Any]:
-        """Show the certificate chain of the default issuer (no token needed)."""
-        authorities = await self.authorities(req.storage)
-        issuer = authorities.require_issuer(DEFAULT, InvalidRequest)
-        chain = "\n".join(ca.pem for ca in authorities.chain(issuer))
-        return {**_certificate_data(issuer.der), "ca_chain": chain, "certificate": chain}
+        """Show the certificate chain of the default issuer, or of the one that signs the server's own certificate (no
+        token needed)."""
+        issuers = _required(await self._requested_chain(req))
+        chain = "\n".join(ca.pem for ca in issuers)
+        return {**_certificate_data(issuers[0].der), "ca_chain": chain, "certificate": chain}
 
     @read("cert/crl", auth=False)
     @conditional(WHOLE)
@@ -127,22 +133,37 @@ class CertRoutes(CrlStore):
         issuer = (await self.authorities(req.storage)).issuer(DEFAULT)
         return _raw_response(issuer.pem.encode() if issuer else b"", _PEM)
 
-    @read("ca/profile", auth=False, not_in_vault=True)
+    @read("listener/ca", auth=False, not_in_vault=True)
+    async def read_listener_ca(self, req: Request, p: NoParams) -> Response:
+        """Show the CA that signs the server's own certificate in DER (no token needed)."""
+        issuer = await self.listener_issuer(req.storage)
+        return _raw_response(issuer.der if issuer else b"", _DER)
+
+    @read("listener/ca/pem", auth=False, not_in_vault=True)
+    async def read_listener_ca_pem(self, req: Request, p: NoParams) -> Response:
+        """Show the CA that signs the server's own certificate in PEM (no token needed)."""
+        issuer = await self.listener_issuer(req.storage)
+        return _raw_response(issuer.pem.encode() if issuer else b"", _PEM)
+
+    @read("ca/profile", "listener/ca/profile", auth=False, not_in_vault=True)
     async def read_profile(self, req: Request, p: NoParams) -> Response:
-        """Show a configuration profile with the certificate of the default issuer, for Apple devices (no token
-        needed)."""
-        authorities = await self.authorities(req.storage)
-        issuer = authorities.issuer(DEFAULT)
-        chain = [ca.der for ca in authorities.chain(issuer)] if issuer else []
+        """Show a configuration profile for Apple devices with the certificate of the default issuer, or of the one that
+        signs the server's own certificate (no token needed)."""
+        chain = [ca.der for ca in await self._requested_chain(req)]
         return _raw_response(build_profile(chain) if chain else b"", CONTENT_TYPE)
 
     @read("ca_chain", auth=False)
+    @read("listener/ca_chain", auth=False, not_in_vault=True)
     async def read_chain(self, req: Request, p: NoParams) -> Response:
-        """Show the certificate chain of the default issuer in PEM (no token needed)."""
+        """Show the certificate chain in PEM of the default issuer, or of the one that signs the server's own
+        certificate (no token needed)."""
+        return _raw_response("\n".join(ca.pem for ca in await self._requested_chain(req)).encode(), _DER)
+
+    async def _requested_chain(self, req: Request) -> tuple[Issuer, ...]:
         authorities = await self.authorities(req.storage)
-        issuer = authorities.issuer(DEFAULT)
-        chain = authorities.chain(issuer) if issuer else ()
-        return _raw_response("\n".join(ca.pem for ca in chain).encode(), _DER)
+        is_for_listener = req.path.startswith("listener/")
+        issuer = await self.listener_issuer(req.storage) if is_for_listener else authorities.issuer(DEFAULT)
+        return authorities.chain(issuer) if issuer else ()
 
     async def _list_serials(self, req: Request, prefix: str, p: PageParams) -> list[str]:
         """Return one page of the serial numbers stored under ``prefix``, in colon-separated form."""
@@ -202,3 +223,9 @@ def _certificate_summary(certificate: x509.Certificate) -> dict[str, Any]:
         "not_after": rfc3339(certificate.not_valid_after_utc.timestamp()),
         "not_before": rfc3339(certificate.not_valid_before_utc.timestamp()),
     }
+
+
+def _required(chain: tuple[Issuer, ...]) -> tuple[Issuer, ...]:
+    if not chain:
+        raise InvalidRequest("no default issuer currently configured")
+    return chain

@@ -55,6 +55,10 @@ class Defaults(Params):
     default_follows_latest_issuer: Annotated[bool, Field("Make each new issuer with a key the default.")] = False
 
 
+class SetupCa(Params):
+    issuer_ref: Annotated[str, Field("Name or id of the issuer. Empty means none.")]
+
+
 class IssuerRoutes(CaGenerationBase):
     @list_("issuers", auth=False)
     async def list_issuers(self, req: Request, p: PageParams) -> dict[str, Any]:
@@ -95,6 +99,7 @@ class IssuerRoutes(CaGenerationBase):
         if issuer is None:
             return Response(status=200)
         self.save_authorities(req.storage, authorities.without_issuer(issuer))
+        await self.remember_revoked(req.storage, [issuer])
         if issuer.id != authorities.default_issuer:
             return Response(status=200)
         return Response(
@@ -107,11 +112,15 @@ class IssuerRoutes(CaGenerationBase):
     @read("issuer/{issuer_ref}/json", auth=False)
     @conditional()
     async def show_json(self, req: Request, p: PathIssuer) -> dict[str, Any]:
-        """Show the certificate of an issuer and its chain (no token needed)."""
+        """Show the certificate of an issuer and its chain (no token needed).
+
+        chain_revoked is present if a PKI mount of this namespace or a parent has revoked the issuer, or a CA above it.
+        """
         authorities = await self.authorities(req.storage)
         issuer = authorities.require_issuer(p.issuer_ref)
         data = describe_issuer(authorities, issuer)
-        return {name: data[name] for name in ("ca_chain", "certificate", "issuer_id", "issuer_name")}
+        public = {name: data[name] for name in ("ca_chain", "certificate", "issuer_id", "issuer_name")}
+        return public | {"chain_revoked": True} if await self.is_chain_revoked(issuer) else public
 
     @read("issuer/{issuer_ref}/der", auth=False)
     @conditional()
@@ -145,6 +154,16 @@ class IssuerRoutes(CaGenerationBase):
             authorities = replace(authorities, follows=p.default_follows_latest_issuer)
         self.save_authorities(req.storage, authorities)
         return Response(data=describe_default_issuer(authorities), warnings=warnings)
+
+    @update("config/setup-ca", sudo=True, not_in_vault=True)
+    async def write_setup_ca(self, req: Request, p: SetupCa) -> None:
+        """Name the CA of caveau setup, which issues the server's certificate whichever issuer is the default.
+
+        The server renews that CA automatically. Without one, the default issuer signs the server's certificate.
+        """
+        authorities = await self.authorities(req.storage)
+        issuer = authorities.signer(p.issuer_ref, self.clock.time())[0] if p.issuer_ref else None
+        self.save_setup_issuer(req.storage, issuer.id if issuer else "")
 
     async def _update_issuer(self, req: Request, p: IssuerFields, names: set[str]) -> Response:
         """Apply the fields in ``names`` from ``p`` to the issuer, save it, and return the response."""

@@ -27,6 +27,8 @@ class MachineIssuance(IssuanceBase):
         """Raise InvalidRequest unless the default issuer can sign ``names`` now."""
         authorities = await self.authorities(storage)
         issuer, _ = authorities.signer(DEFAULT, self.clock.time())
+        if await self.is_chain_revoked(issuer):
+            raise InvalidRequest("the default issuer, or a CA above it, has been revoked: make another one the default")
         for problem in violations_by_issuer(Names(hosts=tuple(names)), (issuer, *authorities.parents(issuer))).values():
             raise InvalidRequest(problem)
 
@@ -43,10 +45,10 @@ class MachineIssuance(IssuanceBase):
         return issued, key_pem(key).decode()
 
     async def is_withdrawn(self, storage: ReadView, serial: str, issuer_id: str) -> bool:
-        """Return whether a certificate or its issuer is revoked or gone."""
+        """Return whether a certificate or a CA in its chain is revoked, or it or its issuer is gone."""
         issuer = (await self.authorities(storage)).issuers.get(issuer_id)
         certificate = await self.stored_certificate(storage, serial)
-        if issuer is None or issuer.revoked or certificate is None:
+        if issuer is None or certificate is None or await self.is_chain_revoked(issuer):
             return True
         return await self.revocation_of(storage, certificate) is not None
 

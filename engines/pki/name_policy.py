@@ -5,6 +5,7 @@ A name that is neither a host nor an e-mail address can only be a common name, a
 
 from __future__ import annotations
 
+import ipaddress
 import re
 from collections.abc import Iterable, Sequence
 from dataclasses import replace
@@ -57,6 +58,35 @@ def check(
     ):
         if text and not any(fnmatchcase(text, _escape_glob(pattern)) for pattern in patterns):
             raise InvalidRequest(message.format(text[:128]))
+
+
+def check_server_names(names: Names, role: RoleFields, domains: Sequence[str], server_names: Iterable[str]) -> None:
+    """Raise InvalidRequest if a certificate could impersonate the server under a name that its role does not list.
+
+    No general permission is enough, because clients such as Terraform send ``allow_ip_sans`` and ``allow_localhost``
+    without being asked to.
+    """
+    networks = (ipaddress.ip_network(cidr, strict=False) for cidr in role.allowed_ip_sans_cidr if "/" in cidr)
+    single_addresses = [str(network[0]) for network in networks if network.num_addresses == 1]
+    listed = {*map(_spelling, (*domains, *role.allowed_ip_sans_cidr, *single_addresses))}
+    protected = set(map(_spelling, server_names))
+    for name in map(_spelling, (names.common_name, *names.hosts, *map(str, names.addresses))):
+        if name not in listed and any(_covers(name, server_name) for server_name in protected):
+            setting = "allowed_ip_sans_cidr" if ip_address(name) else "allowed_domains, with allow_bare_domains"
+            raise InvalidRequest(
+                f"a certificate for {name} could impersonate this server, so the role must list that in {setting}"
+            )
+
+
+def _spelling(name: str) -> str:
+    """Return the same text for all spellings that a TLS client may take for one name or address."""
+    address = ip_address(name)
+    return str(getattr(address, "ipv4_mapped", None) or address or host_name(name) or name).lower().removesuffix(".")
+
+
+def _covers(name: str, server_name: str) -> bool:
+    """A wildcard stands for one label, or for a part of one."""
+    return name.count(".") == server_name.count(".") and fnmatchcase(server_name, _escape_glob(name))
 
 
 def without_forbidden(

@@ -15,7 +15,8 @@ of a CA certificate is therefore also listed in ``_CA_CERTIFICATES``, and counts
 from __future__ import annotations
 
 import base64
-from collections.abc import Sequence
+import math
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -25,21 +26,27 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from ...common.errors import CaveauError
 from ...framework.concurrency.cooperative_yield import CooperativeYield
+from ...framework.engine import Context
+from ...framework.memo import Memo
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, get_intact
 from .authorities import Authorities, Issuer, authority_id, claimed_authority, format_serial
 from .lenient_der import PARSE_ERRORS, load_certificate
 from .pem import is_authority
 from .revocation_records import COPY, Revocation, serial_of
-from .store import CERTIFICATES, CRLS, REVOKED, REVOKED_BY, Store, storage_name
+from .store import AUTHORITIES, CERTIFICATES, CRLS, DELETED_ISSUERS, REVOKED, REVOKED_BY, Store, storage_name
 
-_SAMPLE_SIZE = 16  # Certificates that are checked to learn which CA has filled a folder of the index.
 _BATCH_SIZE = 200  # Index entries that are copied in one transaction.
 _CA_CERTIFICATES = "0" * 32  # A folder of the index that belongs to no CA.
 
 
 class RevocationStore(Store):
     """Base class that stores and looks up revocations. Serial numbers have the form of ``storage_name``."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._deleted_issuers = Memo(lambda _, raw: Authorities.decode(raw), 1)
+        self._unrelated_folders = Memo[dict[str, set[str]]](lambda _, raw: {}, 1)  # by the ID of an issuer
 
     async def setup(self, storage: View) -> None:
         if self.context.active:
@@ -69,7 +76,7 @@ class RevocationStore(Store):
         """
         authorities = before = await self.authorities(storage)
         for issuer in before.issuers.values():
-            if not issuer.revoked and _is_same(issuer.certificate, certificate):
+            if not issuer.revoked and is_same(before, issuer.certificate, certificate):
                 authorities = authorities.with_issuer(issuer.as_revoked(self.clock.time()))
         if authorities is not before:
             self.save_authorities(storage, authorities)
@@ -81,9 +88,10 @@ class RevocationStore(Store):
             return False
         if certificate.issuer == certificate.subject:  # A revoked root is in no CRL, so it has no record.
             # Damage in an unrelated mount must not prevent every login.
-            issuers = (await self.authorities(IntactView(storage))).issuers.values()
-            if any(issuer.revoked and _is_same(issuer.certificate, certificate) for issuer in issuers):
-                return True
+            authorities = await self._known_authorities(IntactView(storage))
+            for issuer in authorities.issuers.values():
+                if issuer.revoked and is_same(authorities, issuer.certificate, certificate):
+                    return True
         revocation = await self.revocation_of(storage, certificate)
         return revocation is not None and not revocation.is_expiry
 
@@ -92,11 +100,54 @@ class RevocationStore(Store):
         certificate = parse_certificate(der)
         if certificate is None or certificate.issuer == certificate.subject:
             return []
-        issuers = (await self.authorities(IntactView(storage))).issuers_of_certificate(certificate)
+        issuers = (await self._known_authorities(IntactView(storage))).issuers_of_certificate(certificate)
         return [
             (issuer.certificate.public_bytes(Encoding.DER), issuer.certificate.not_valid_after_utc.timestamp())
             for issuer in issuers
         ]
+
+    async def is_chain_revoked(self, issuer: Issuer) -> bool:
+        """Return whether an issuer or a CA above it is revoked, possibly by another mount."""
+        return bool(issuer.revoked) or await self.system.is_chain_revoked([issuer.der])
+
+    async def _known_authorities(self, storage: ReadView) -> Authorities:
+        """Return the mount's issuers, and the revoked ones that were deleted."""
+        authorities = await self.authorities(storage)
+        if (raw := await storage.get(DELETED_ISSUERS)) is None:
+            return authorities
+        return Authorities({**self._deleted_issuers("", raw).issuers, **authorities.issuers})
+
+    async def remember_revoked(self, storage: View, deleted: Iterable[Issuer]) -> None:
+        """Keep the revoked ones of the issuers that are being deleted, so that their certificates cannot log in."""
+        if revoked := [issuer for issuer in deleted if issuer.revoked]:
+            raw = await get_intact(storage, DELETED_ISSUERS)
+            issuers = [*(Authorities.decode(raw).issuers.values() if raw else ()), *revoked]
+            storage.put(DELETED_ISSUERS, _without_keys(issuers).encode())
+
+    async def login_entries(self, storage: ReadView) -> AsyncIterator[tuple[dict[str, bytes], float]]:
+        """Yield the entries that ``has_revoked_certificate`` and ``issuer_certificates`` need, with no private key.
+
+        Each group comes with the time at which its certificates have expired.
+        """
+        now, yielder, has_revocations = self.clock.earliest(), CooperativeYield(), False
+        issuers = (await self._known_authorities(storage)).issuers.values()
+        last_expiry = max((issuer.expires_at for issuer in issuers), default=math.inf)
+        for serial in await storage.list(REVOKED):
+            await yielder.maybe_yield()
+            revocations = await read_revocations(storage, serial)
+            ders = [
+                base64.b64decode(each.certificate) or await storage.get(CERTIFICATES + serial) for each in revocations
+            ]
+            certificates = map(parse_certificate, ders)
+            expiries = [each.not_valid_after_utc.timestamp() if each else last_expiry for each in certificates]
+            if (expiry := max(expiries, default=0.0)) > now:
+                keys = [REVOKED + serial, CERTIFICATES + serial]
+                keys += [revocation.index_key(serial, _CA_CERTIFICATES) for revocation in revocations]
+                yield {key: value for key in keys if (value := await storage.get(key)) is not None}, expiry
+                has_revocations = True
+        # An intermediate CA leads to its parent, which another mount may revoke.
+        if issuers and (has_revocations or any(issuer.revoked or not issuer.self_signed for issuer in issuers)):
+            yield {AUTHORITIES: _without_keys(issuers).encode()}, last_expiry
 
     async def revocation_by(
         self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str
@@ -123,8 +174,8 @@ class RevocationStore(Store):
         if issuers := authorities.issuers_of_certificate(certificate):
             return await self.revocation_by(storage, authorities, issuers[0], serial)
         for revocation in revocations:
-            if revocation.authority == claimed_authority(certificate) or _is_same(
-                await _revoked_certificate(storage, authorities, serial, revocation), certificate
+            if revocation.authority == claimed_authority(certificate) or is_same(
+                authorities, await _revoked_certificate(storage, authorities, serial, revocation), certificate
             ):
                 return revocation
         return None
@@ -136,7 +187,12 @@ class RevocationStore(Store):
         """
         folders = {folder.removesuffix("/") for folder in await storage.list(REVOKED_BY)}
         folders -= {issuer.authority, _CA_CERTIFICATES}
-        related = [folder for folder in sorted(folders) if await _may_list(storage, authorities, issuer, folder)]
+        # While the issuers stay the same, ``_record`` files each new revocation under all issuers of its CA.
+        unrelated = self._unrelated_folders("", await storage.get(AUTHORITIES) or b"").setdefault(issuer.id, set())
+        related = [
+            folder for folder in sorted(folders - unrelated) if await _may_list(storage, authorities, issuer, folder)
+        ]
+        unrelated |= folders.difference(related)
         if not related:
             return
         listed = set(await storage.list(f"{REVOKED_BY}{issuer.authority}/"))
@@ -166,9 +222,7 @@ class RevocationStore(Store):
             self.store_certificate(storage, serial, der)
 
         def is_this_certificate(other_der: bytes) -> bool:
-            """The signer counts too, because another CA with the same name can sign the same content."""
-            other, signers = parse_certificate(other_der), authorities.issuers_of_certificate
-            return other is not None and _is_same(other, certificate) and signers(other) == signers(certificate)
+            return is_same(authorities, parse_certificate(other_der), certificate)
 
         is_stored = stored_der is None or stored_der == der or is_this_certificate(stored_der)
 
@@ -287,8 +341,8 @@ async def _revoked_certificate(
 async def _may_list(storage: ReadView, authorities: Authorities, issuer: Issuer, folder: str) -> bool:
     """Return whether a folder of the index may list certificates from the CA of ``issuer``.
 
-    A folder's certificates have the same issuer name and key identifier, so a few of them show which CA it belongs to.
-    The exception is the folder without a key identifier (see ``index_folders``).
+    A folder's certificates have the same issuer name and key identifier, but several CAs can have both. The folder
+    without a key identifier is for any CA with its name (see ``index_folders``).
     """
     owners = authorities.issuers_of_authority(folder)
     if folder == authority_id(issuer.subject, b"") or any(owner.ca == issuer.ca for owner in owners):
@@ -296,11 +350,15 @@ async def _may_list(storage: ReadView, authorities: Authorities, issuer: Issuer,
     if any(owner.subject != issuer.subject for owner in owners):
         return False
     intact = IntactView(storage)  # Damage in the folder of an unrelated CA must not prevent this CRL.
-    for serial in map(serial_of, await storage.list(f"{REVOKED_BY}{folder}/", limit=_SAMPLE_SIZE)):
+    yielder = CooperativeYield()
+    for serial in map(serial_of, await storage.list(f"{REVOKED_BY}{folder}/")):
+        await yielder.maybe_yield()
         for revocation in await read_revocations(intact, serial):
             certificate = await _revoked_certificate(intact, authorities, serial, revocation)
             if certificate and issuer.has_issued(certificate):
                 return True
+            if certificate and certificate.issuer != issuer.subject and claimed_authority(certificate) == folder:
+                return False
     return False
 
 
@@ -308,6 +366,16 @@ def _serial(certificate: x509.Certificate) -> str:
     return storage_name(format_serial(certificate.serial_number))
 
 
-def _is_same(one: x509.Certificate | None, other: x509.Certificate) -> bool:
-    """Compare certificates without their signatures, because anyone can turn an ECDSA signature into another."""
-    return one is not None and one.tbs_certificate_bytes == other.tbs_certificate_bytes
+def is_same(authorities: Authorities, one: x509.Certificate | None, other: x509.Certificate) -> bool:
+    """Compare certificates by their content and their signer.
+
+    Anyone can turn an ECDSA signature into another valid one, and a CA with the same name can sign the same content.
+    """
+    signers = authorities.issuers_of_certificate
+    return (
+        one is not None and one.tbs_certificate_bytes == other.tbs_certificate_bytes and signers(one) == signers(other)
+    )
+
+
+def _without_keys(issuers: Iterable[Issuer]) -> Authorities:
+    return Authorities({issuer.id: replace(issuer, key_id="") for issuer in issuers})

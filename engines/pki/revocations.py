@@ -20,6 +20,7 @@ from .crl_store import CrlStore, can_sign_crls
 from .fields import PathIssuer
 from .issuers import describe_issuer, pss_warnings
 from .keypairs import check_key
+from .revocation_store import is_same
 
 
 class Revocation(Params):
@@ -96,9 +97,7 @@ class RevocationRoutes(CrlStore):
                     " necessary"
                 )
         for issuer in authorities.issuers.values():
-            # Signatures are not compared: anyone can turn an ECDSA signature into another valid one, and a CRL entry
-            # applies to both certificates.
-            if issuer.certificate.tbs_certificate_bytes == certificate.tbs_certificate_bytes:
+            if is_same(authorities, issuer.certificate, certificate):
                 if issuer.self_signed:
                     raise InvalidRequest(f"adding issuer (id: {issuer.id}) to its own CRL is not allowed")
                 if not issuer.revoked:

@@ -12,6 +12,7 @@ from ...common.errors import InvalidRequest
 from ...framework.messages import Request, Response
 from ...framework.params import Field, NoParams, Params
 from ...framework.routes import delete, update
+from ...framework.toolkit.intact_reads import IntactView
 from ...framework.vault_types import empty_problem
 from . import certificate_builder, constraints, pem, responses
 from .aia import Urls
@@ -48,6 +49,7 @@ class Replacement(PathIssuer):
 
 class Renewal(Params):
     not_after: Annotated[str, Field("The new expiry, such as 2050-01-01T00:00:00Z.")]
+    issuer_ref: Annotated[str, Field("Name or id of the root.")] = DEFAULT
 
 
 class SelfIssued(PathIssuer):
@@ -88,11 +90,11 @@ class RootRoutes(CaGenerationBase):
 
     @update("root/renew", sudo=True, not_in_vault=True)
     async def renew_root(self, req: Request, p: Renewal) -> Response:
-        """Extend the default issuer, which must be a root. Its key, subject, extensions, id and settings stay."""
+        """Extend a root, usually the default issuer. Its key, subject, extensions, id and settings stay."""
         authorities = await self.authorities(req.storage)
-        old, key = authorities.signer(DEFAULT, now=0.0)  # it may have expired
+        old, key = authorities.signer(p.issuer_ref, now=0.0)  # it may have expired
         if not old.self_signed:
-            raise InvalidRequest("the default issuer is not a root: have its parent sign a new certificate")
+            raise InvalidRequest("this issuer is not a root: have its parent sign a new certificate")
         not_after = parse_timestamp(p.not_after, "not_after")
         if not_after <= (earliest := max(old.expires_at, self.clock.time())):
             raise InvalidRequest(f"not_after must be later than {rfc3339(int(earliest))}")
@@ -113,6 +115,7 @@ class RootRoutes(CaGenerationBase):
     @delete("root", sudo=True)
     async def delete_root(self, req: Request, p: NoParams) -> Response:
         """Delete all issuers and keys."""
+        await self.remember_revoked(req.storage, (await self.authorities(IntactView(req.storage))).issuers.values())
         self.save_authorities(req.storage, Authorities())
         return Response(
             warnings=[

@@ -1,7 +1,8 @@
 """The storage of a mount, and the base class of the engine's routes.
 
 authorities              all issuers and keys (``Authorities``)
-config/<name>            settings of the mount: urls, cluster, crl, auto-tidy, expiry
+deleted-issuers          the revoked issuers that were deleted, in the same form
+config/<name>            settings of the mount: urls, cluster, crl, auto-tidy, expiry, setup-ca
 role/<name>              the fields of a role
 cel-role/<name>          the program of a CEL role
 cert/<serial>            an issued certificate, in DER; the serial number has "-" between its bytes
@@ -29,13 +30,14 @@ from ...framework.memo import Memo
 from ...framework.storage import ReadView, View
 from ...framework.stored_record import from_stored
 from .aia import Urls
-from .authorities import Authorities
+from .authorities import DEFAULT, Authorities, Issuer
 from .lenient_der import load_certificate
 from .role_fields import RoleFields
 
 AUTHORITIES, ROLES, CERTIFICATES = "authorities", "role/", "cert/"
 REVOKED, REVOKED_BY, CRLS = "revoked/", "revoked-by/", "crl/"
-URLS, CLUSTER = "config/urls", "config/cluster"
+URLS, CLUSTER, SETUP_CA = "config/urls", "config/cluster", "config/setup-ca"
+DELETED_ISSUERS = "deleted-issuers"
 
 T = TypeVar("T")
 
@@ -78,6 +80,19 @@ class Store(Engine):
 
     def save_authorities(self, storage: View, authorities: Authorities) -> None:
         storage.put(AUTHORITIES, replace(authorities, changed=self.clock.time()).encode())
+
+    async def setup_issuer(self, storage: ReadView) -> Issuer | None:
+        """Return the CA of ``caveau setup``, unless there is none, or it has been revoked or deleted."""
+        issuer_id = (await self.settings(storage, SETUP_CA)).get("issuer_id", "")
+        issuer = (await self.authorities(storage)).issuers.get(issuer_id)
+        return None if issuer is None or issuer.revoked else issuer
+
+    async def listener_issuer(self, storage: ReadView) -> Issuer | None:
+        """Return the issuer that signs the server's certificate, if a listener uses this mount."""
+        return await self.setup_issuer(storage) or (await self.authorities(storage)).issuer(DEFAULT)
+
+    def save_setup_issuer(self, storage: View, issuer_id: str) -> None:
+        storage.put(SETUP_CA, orjson.dumps({"issuer_id": issuer_id}))
 
     async def settings(self, storage: ReadView, name: str) -> dict[str, Any]:
         """Return the settings stored at ``name`` (``config/...``); empty if there are none."""

@@ -320,11 +320,12 @@ class TidyRoutes(CrlStore):
         return None if certificate is None else certificate.not_valid_after_utc.timestamp() < cutoff
 
     async def _tidy_issuers(self, storage: View, run: TidyRun) -> None:
-        """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default issuer."""
+        """Remove issuers that expired more than ``issuer_safety_buffer`` ago, except the default and the setup's."""
         authorities = before = await self.authorities(storage)
         cutoff = self.clock.earliest() - run.settings["issuer_safety_buffer"]
+        setup_issuer = await self.setup_issuer(storage)
         for issuer in list(authorities.issuers.values()):
-            if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer:
+            if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer and issuer != setup_issuer:
                 authorities = authorities.without_issuer(issuer)
                 _log.warning("removed the issuer %s of %s, which has expired:\n%s", issuer.id, self.context.mount_point,
                              issuer.pem)  # fmt: skip

@@ -11,6 +11,8 @@ import logging
 import socket
 from abc import abstractmethod
 from collections.abc import Callable, Mapping
+from contextlib import closing
+from dataclasses import replace
 from functools import partial
 from typing import Any
 from urllib.parse import urlsplit
@@ -31,6 +33,7 @@ from ...storage.raft.interface import Listener, NotLeader, Server
 from ...storage.raft.transport.connection import disk_id_of, node_id_of, set_tcp_user_timeout
 from ..config import ConfigError, ListenerConfig, ServerConfig, cluster_address, join_address, split_address
 from ..http.response import Handle
+from ..namespaces.listener_names import names_in_files
 from ..seal.unseal import SealCore
 from .certificates import Credentials, TlsContexts, is_expired_peer_certificate
 from .engine import ClusterEngine
@@ -42,6 +45,7 @@ _log = logging.getLogger(__name__)
 _CONNECT_TIMEOUT_SECONDS = 5.0
 _HELLO_TIMEOUT_SECONDS = 1.0
 _MAX_RESPONSE_BYTES = 4096
+_MAX_NAMES_BYTES = 2560  # leaves room for the rest of the response
 _TIME_FIELD = "time?"  # sent with the node info; a node ignores an unknown name that ends in a question mark
 _PROBLEMS_FIELD = "problems?"
 HANDOVER_FIELD = "handover_key?"
@@ -219,8 +223,15 @@ class ClusterNode(Listener):
         }
 
     def _send_node_info(self, transport: asyncio.Transport) -> None:
-        transport.write(to_stored(stored_fields(self.node_info()) | self._reported_state()))
-        transport.close()
+        self._tasks.spawn(self._write_node_info(transport), "send the node info")
+
+    async def _write_node_info(self, transport: asyncio.Transport) -> None:
+        with closing(transport):
+            names = list(dict.fromkeys(await names_in_files(self.config.listeners)))
+            while len(orjson.dumps(names)) > _MAX_NAMES_BYTES:
+                names.pop()
+            info = replace(self.node_info(), certified_names=names)
+            transport.write(to_stored(stored_fields(info) | self._reported_state()))
 
     async def fetch_node_info(self, server: Server, *, again: bool = True) -> NodeInfo | None:
         """Return a member's node info, or None if it cannot be fetched.

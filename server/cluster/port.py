@@ -10,11 +10,12 @@ import contextlib
 import logging
 import socket
 import ssl
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import cast
 
 from ...common.records import record_class
 from ...framework.concurrency import tasks
+from ...framework.stored_record import later_field
 from ..http.listening_sockets import BACKLOG, listening_socket
 
 _log = logging.getLogger(__name__)
@@ -44,6 +45,7 @@ class NodeInfo:
     cluster_addr: str
     version: str
     active_since: float = 0.0
+    certified_names: Sequence[str] = later_field((), ignorable=True)  # those in the certificates of its listeners
 
 
 class CallbackProtocol(asyncio.Protocol):

@@ -23,6 +23,7 @@ namespaces/<id>/logical/<uuid>/...        data of a secrets engine
 namespaces/<id>/auth/<uuid>/...           data of an auth method
 namespaces/<id>/identity/...              entities and groups, see server/identity/store/store.py
 namespaces/<id>/sys/policy/<name>         ACL policies
+namespaces/<id>/sys/disabled-ca...        revocations of disabled PKI mounts, see certificate_revocations.py
 namespaces/<id>/sys/password/<name>       password policies
 namespaces/<id>/sys/applied/<hash>        hashes of hidden values, see server/apply/routes.py; the key is in applied-key
 namespaces/<id>/adopted/<uuid>/           data of an old server for a later version, see adoption/new_mount.py

@@ -14,7 +14,6 @@ from urllib.parse import quote
 from ...common.errors import DamagedEntry, InvalidRequest, NotFound
 from ...common.records import record_class
 from ...framework import Context, Engine, Intent, Lease, Request, Response, View
-from ...framework.engine import CertificateAuthority
 from ...framework.external_keys import ExternalKey
 from ...framework.messages import Client, WrapInfo
 from ...framework.server_files import ServerFiles
@@ -30,7 +29,7 @@ from ..access.requests.request import CoreRequest
 from ..access.tokens.entry import TokenEntry
 from ..mounts import plugins
 from ..mounts.mounts import Mount, MountEntry
-from . import scheduled_work
+from . import certificate_revocations, listener_names, scheduled_work
 from .tenant import Tenant
 
 T = TypeVar("T")
@@ -137,36 +136,18 @@ class MountSystem:
         paths = {listener.tls_acme_ca_directory.strip("/") for listener in self._tenant.current.config.listeners}
         return not self._tenant.namespace.path and self.point.rstrip("/") in paths
 
+    async def listener_names(self) -> set[str]:
+        current = self._tenant.current
+        configured = (name for listener in current.config.listeners for name in listener.tls_acme_domains)
+        issued = await listener_names.issued_names(self._tenant.store, self._tenant.clock.time())
+        return {*configured, *current.public_address.names, *issued}
+
     async def is_chain_revoked(self, certificates: Sequence[bytes]) -> bool:
-        engines = [
-            (mount.engine, PrefixView(self._tenant.store, mount.prefix))
-            for mount in self._tenant.router
-            if mount.entry.type == "pki" and isinstance(mount.engine, CertificateAuthority)
-        ]
-
-        async def is_revoked(der: bytes) -> bool:
-            return any([await engine.has_revoked_certificate(storage, der) for engine, storage in engines])
-
-        if any([await is_revoked(der) for der in certificates[:-1]]):
-            return True
-        # The chain ends with what a role trusts, which may be an intermediate CA or the leaf itself. A CA above it can
-        # have several certificates after it was reissued or cross-signed, so one path without a revocation is enough.
-        # A path through an expired certificate is not such a path, because that one cannot be revoked any more. Its
-        # revocations still count, or a pinned certificate that outlives its CA would log in again.
-        candidates, has_revoked_path, now = [(certificates[-1], True)], False, self._tenant.clock.time()
-        for der, is_current in candidates:
-            if await is_revoked(der):
-                has_revoked_path = True
-                continue
-            issuers = {
-                (issuer, is_current and expiry > now)
-                for engine, storage in engines
-                for issuer, expiry in await engine.issuer_certificates(storage, der)
-            }
-            if is_current and not issuers:
-                return False
-            candidates += issuers.difference(candidates)
-        return has_revoked_path
+        tenant, authorities = self._tenant, list[certificate_revocations.Authority]()
+        for namespace in tenant.routing.tree.ancestors(tenant.namespace):
+            router = (await tenant.open_tenant(namespace)).router
+            authorities += await certificate_revocations.authorities_of(tenant.store, namespace, router, tenant.clock)
+        return await certificate_revocations.is_chain_revoked(authorities, certificates, tenant.clock.time())
 
     def is_local(self) -> bool:
         mount = self._tenant.router.get(self.point)

@@ -32,7 +32,7 @@ from ..identity.own_login_policy import follow_mount
 from ..identity.store.store import IdentityStore
 from ..mounts.layout import ROOT, path_conflict_key
 from ..mounts.mounts import SINGLETONS, InFlightCounter, Mount, MountConfig, MountEntry, stored_mounts
-from . import scheduled_work
+from . import certificate_revocations, scheduled_work
 from .deletions import KIND, Deletion
 from .intents import Intents
 from .mount_points import MountPoints
@@ -323,6 +323,8 @@ class MountTable:
         self._save(view, replace(entry, tainted=True))
         if entry.table == "auth":
             mount_generations.begin_revocation(view, self._prefix, entry.accessor, caller)
+        elif certificate_revocations.is_authority(entry):
+            certificate_revocations.begin_disabling(view, self._namespace, entry)
         on_commit(view, lambda: self._router.remove(point) if mount is None else self._router.retire(point, mount))
         return lambda: self._background.spawn(self._purge(entry, mount), purge)
 
@@ -347,10 +349,12 @@ class MountTable:
         await self._intents.discard_for_mount(entry)
         if entry.table == "auth":
             await self._revoke_credentials(entry.accessor, None)
-            await self._identity.groups.remove_mount_memberships(self._identity.area, entry.accessor)
+            await self._identity.groups.suspend_mount_memberships(self._identity.area, entry.accessor)
         else:
             await self._identity.entities.delete_grants(self._identity.area, entry.uuid)
             await self._identity.groups.delete_grants(self._identity.area, entry.uuid)
+        if certificate_revocations.is_authority(entry):
+            await certificate_revocations.keep_revocations(self._store, self._namespace, entry, self._shared.clock)
         deletions, path = self._shared.deletions, self._namespace.path + entry.point
         seconds = max(
             self._shared.current.config.retention_seconds, _KEEP_RECOVERED_SECONDS if entry.recovered else 0.0
@@ -365,7 +369,7 @@ class MountTable:
             deletions.add(txn, entry.uuid, folder, path, entry.type, until=until, entry=retained_entry)
             if seconds:
                 self._expiry.add(txn, until, KIND, entry.uuid)
-            # A login that finished during ``_revoke_logins`` has a creation time in the millisecond after that cutoff.
+            # A login that finished during ``_revoke_logins`` has recorded that cutoff, so this one must differ.
             cutoff = self._shared.clock.time() + 0.002
             return self._revocations.revoke_mount_tokens(txn, entry.point, cutoff) if entry.table == "auth" else None
 

@@ -10,7 +10,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Literal, TypeVar
 
 from ...common.clock import Clock
-from ...common.errors import NotFound, PermissionDenied, StorageDamaged
+from ...common.errors import NotFound, PermissionDenied, StorageDamaged, StoreError
 from ...framework import View
 from ...framework.concurrency import tasks
 from ...framework.metrics import Metrics
@@ -144,7 +144,7 @@ class Tenant:
         self.external_keys = ExternalKeys(
             prefix, Host(self.current.config.kms_libraries, server_credentials=allows_credentials)
         )
-        self.identity = IdentityStore(prefix, self.store, self.clock, self._entity_created)
+        self.identity = IdentityStore(namespace, self.store, self.clock, self._entity_created)
         self.session_revocations = SessionRevocations(
             namespace, self.store, self.tokens, self.identity, self.expiry, self.clock
         )
@@ -192,7 +192,6 @@ class Tenant:
             self.tokens,
             self.leases,
             self.identity,
-            self.accounts,
             self.session_revocations,
             self.clock,
         )
@@ -209,6 +208,8 @@ class Tenant:
         if not self.active:
             return
         await self.mfa.load(self.namespace)
+        with suppress(StoreError):  # The server must start on a full disk, and the next start tries again.
+            await self.identity.emails.open(self.store)
         await kept_mounts.enable(self.store, self.routing, self.mounts)
         await self.intents.resume()
         await self.current.lockout.load(self.lockout_site)
@@ -268,7 +269,8 @@ class Tenant:
             creator_tenant = await self.token_tenant(TokenEntry(namespace=namespace))
             await creator_tenant.identity.enabled_profile(self.store, id_)
         profile = await self.identity.enabled_profile(self.store, token.entity_id) if token.entity_id else None
-        return await self.policies.acl(self.store, token.policies, profile and profile.at_login(token.alias_metadata))
+        profile = profile and profile.at_login(token.alias_metadata)
+        return await self.policies.acl(self.store, token.policies, profile, token.omitted_policies)
 
     async def _committed_profile(self, namespace_id: str, entity_id: str) -> Profile | None:
         """Return an entity of any namespace. Raises PermissionDenied or NotFound if that no longer exists."""

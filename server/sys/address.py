@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
@@ -43,6 +43,7 @@ class AddressRoutes(RouteGroup):
     setting: Setting[PublicAddress]
     on_change: Callable[[], None]
     api_addr: Callable[[], str]
+    forbid_machine_names: Callable[[Iterable[str]], Awaitable[None]]
 
     @read("internal/ui/address", auth=False, in_namespaces=True, node="any", not_in_vault=True)
     async def ui_address(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -73,7 +74,7 @@ class AddressRoutes(RouteGroup):
         """Set the public address. Omitted settings keep their values.
 
         It is the default for OIDC issuers, the origin of passkeys, and the ACME and CRL URLs of PKI mounts. Links use
-        it, and a listener certificate from a PKI mount includes its host.
+        it, and a listener certificate from a PKI mount includes its host. No machine may have a new name.
         """
         raw = await IntactView(self.area.of(req)).get(ADDRESS_KEY)
         old = PublicAddress.load(raw) if raw else PublicAddress()
@@ -86,6 +87,7 @@ class AddressRoutes(RouteGroup):
         address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata)
         if len(address.dump()) > _MAX_RECORD_BYTES:
             raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
+        await self.forbid_machine_names(set(address.names).difference(old.names))
         self.area.of(req).put(ADDRESS_KEY, address.dump())
         req.on_commit(lambda: self._use_address(address))
         if url != old.url:  # the listener may get its certificate for this name only later

@@ -118,7 +118,8 @@ class DeletionRoutes(RouteGroup):
         """
         mount = deletion.mount
         if deletion.until == FOREVER and mount.table == "auth" and mount.type not in SYSTEM_TYPES:
-            req.after_commit.append(self.revocations.revoke_mount_tokens(root_view(req), mount.point, deletion.time))
+            prefix = mount.point.rstrip("/")
+            req.after_commit.append(self.revocations.schedule_prefix_revocation(root_view(req), prefix, deletion.time))
 
     async def _recreate_entry(self, req: CoreRequest, deletion: Deletion, p: RestoreParams) -> MountEntry:
         """Return a new entry for the data of a mount whose entry was lost. Raises InvalidRequest."""

@@ -35,6 +35,7 @@ _OF_TENANT = (
     "accounts", "ceremonies", "control_groups", "enrollments", "identity", "intents", "leases", "lockout_site", "mfa",
     "mfa_logins", "mounts", "passwords", "policies", "revocations", "revoker", "router", "routing", "sessions",
     "start_task", "store", "tokens", "two_factor", "wrapping", "machine_certificates", "machine_reports", "sent_links",
+    "deleted_accounts",
 )  # fmt: skip
 
 
@@ -130,9 +131,10 @@ async def _server_ca(s: Scope) -> ServerCa:
         mount = root.router.get(f"{listener.tls_acme_ca_directory.strip('/')}/")
         if mount is not None and mount.entry.type == "pki":
             with suppress(InvalidRequest, NotFound):  # it has no issuer yet
-                chain = (await mount.call_engine(root.store, "read", "ca_chain")).body or b""
+                folder = "" if mount.entry.registered else "listener/"  # An external plugin has only Vault's routes.
+                chain = (await mount.call_engine(root.store, "read", f"{folder}ca_chain")).body or b""
                 port = "" if listener.x_forwarded_for_authorized_addrs else listener.address.rpartition(":")[2]
-                return ServerCa(mount.point, chain, port)
+                return ServerCa(mount.point, chain, port, folder=folder)
     return ServerCa()
 
 

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from ...framework.toolkit.intact_reads import IntactView
 from ..access.leases.abandoned import dismiss_abandoned, list_abandoned
 from ..access.requests.area import Area, Schedule
 from ..access.requests.privileged import root_view
@@ -25,7 +27,16 @@ if TYPE_CHECKING:
     from ..mounts.route_groups import GroupEntry
 
 _ByField = dict[str, object]
-_FOLDERS_WITHOUT_SECRETS = ("entity/", "entity-groups/", "merged/", "group/", "generation/", "passkey/")
+_FOLDERS_WITHOUT_SECRETS = (
+    "entity/",
+    "entity-groups/",
+    "merged/",
+    "group/",
+    "generation/",
+    "passkey/",
+    "suspended-groups/",
+    "email/",
+)
 
 _SHARED_SERVICES: Services = {
     "identity": lambda s: _identity(s),
@@ -49,7 +60,7 @@ def _identity(s: Scope, *folders: str) -> IdentityStore:
     groups by ID, generations and passkeys. It shares no object with the kernel's store, not even cached profiles."""
     from ..identity.store.store import IdentityStore
 
-    identity = IdentityStore(s.tenant.namespace.prefix, s.tenant.store, s.tenant.clock, lambda mount: None)
+    identity = IdentityStore(s.tenant.namespace, s.tenant.store, s.tenant.clock, lambda mount: None)
     prefix = f"{s.tenant.namespace.prefix}identity/"
     read_only = tuple(prefix + folder for folder in _FOLDERS_WITHOUT_SECRETS)
     identity.area = Area(s.tenant.store, *(prefix + folder for folder in folders), read_only=read_only)
@@ -108,11 +119,17 @@ def _oidc(s: Scope) -> _ByField:
     tenant = s.tenant
     return {
         "identity": _identity(s, "refresh-grant/", "refresh-session/"),
-        "tokens": ProviderTokens(tenant.router, tenant.tokens, tenant.identity, tenant.acl, tenant.clock),
+        "tokens": ProviderTokens(tenant.router, tenant.tokens, tenant.identity, tenant.mfa, tenant.acl, tenant.clock),
         "rotations": Schedule(tenant.expiry, ROTATION_KIND),
         "code_deletions": Schedule(tenant.expiry, CODE_KIND),
         "proxy_listener_url": lambda: _proxy_listener_url(s),
     }
+
+
+async def _forbid_machine_names(s: Scope, hosts: Iterable[str]) -> None:
+    from ..identity.machines.name_conflicts import forbid_machine_names  # loaded on first use
+
+    await forbid_machine_names(IntactView(s.tenant.store), hosts)
 
 
 def _proxy_listener_url(s: Scope) -> str:
@@ -140,7 +157,10 @@ def _webhooks(s: Scope) -> _ByField:
 
 
 _OWN_SERVICES: Mapping[str, Callable[[Scope], _ByField]] = {
-    "AddressRoutes": lambda s: _setting(s, s.core.public_address) | {"on_change": lambda: s.core.on_public_address()},
+    "AddressRoutes": lambda s: (
+        _setting(s, s.core.public_address)
+        | {"on_change": lambda: s.core.on_public_address(), "forbid_machine_names": partial(_forbid_machine_names, s)}
+    ),
     "AppliedRoutes": _applied,
     "AuditLogRoutes": lambda s: {
         "loaded_namespaces": lambda: [tenant.routing.table for tenant in s.namespaces.tenants()],

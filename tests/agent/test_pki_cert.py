@@ -195,3 +195,22 @@ def test_a_restart_replaces_the_certificate_only_if_its_names_were_edited(templa
     template.file.write_text(first["Cert"] + first["Key"])
     template.restart()
     assert (template.fields(**names | edit)["Cert"] != first["Cert"]) == bool(edit)
+
+
+def test_a_certificate_is_replaced_once_if_another_mount_revokes_its_ca(template):
+    caveau = template.caveau
+    caveau.write("sys/mounts/sub", {"type": "pki"})
+    csr = caveau.write("sub/intermediate/generate/internal", {"common_name": "sub", "key_type": "ec"})["data"]["csr"]
+    signed = caveau.write("a/root/sign-intermediate", {"csr": csr, "common_name": "sub", "ttl": "24h"})["data"]
+    caveau.write("sub/intermediate/set-signed", {"certificate": signed["certificate"]})
+    caveau.write("sub/roles/web", {"allow_any_name": True, "key_type": "ec", "ttl": "1h"})
+    first = template.render("sub/issue/web")
+    template.now = 400
+    assert template.render("sub/issue/web") == first
+    template.revoke(signed["certificate"])
+    caveau.write("sub/root/generate/internal", {"common_name": "new", "key_type": "ec", "issuer_name": "new"})
+    caveau.write("sub/config/issuers", {"default": "new"})
+    template.now = 800
+    second = template.render("sub/issue/web")
+    template.now = 1200
+    assert template.render("sub/issue/web") == second != first

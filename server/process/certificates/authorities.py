@@ -36,20 +36,20 @@ _TOKEN_TTL_SECONDS: Final = 60
 
 
 async def renew_root_if_due(tenant: Tenant | None, path: str) -> None:
-    """Renew the default issuer of the mount at ``path`` if it is the setup's CA, and expires soon or has expired."""
-    from .setup_ca import is_created_by_setup
+    """Renew the setup's CA if it is in the mount at ``path``, and expires soon or has expired."""
+    from .setup_ca import setup_issuer
 
     point = f"{path.strip('/')}/"
     if tenant is None or not tenant.namespaces.active or (mount := tenant.router.get(point)) is None:
         return
     with tenant.store.problems.job("scheduled_job", f"{point}root/renew").attempt(f"failed to renew the CA at {point}"):
-        root = await _read_certificate(tenant, mount, "ca/pem")
-        if root is None or root.issuer != root.subject or not (expiry := _new_expiry(*_validity(root), tenant.clock)):
+        root = await setup_issuer(tenant, mount)
+        if root is None or not root.self_signed:
             return
-        if not await is_created_by_setup(tenant, point, root):
-            return  # an operator has chosen its lifetime
+        if not (expiry := _new_expiry(*_validity(root.certificate), tenant.clock)):
+            return
         token = await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS)
-        data = {"not_after": rfc3339(int(expiry))}
+        data = {"issuer_ref": root.id, "not_after": rfc3339(int(expiry))}
         await tenant.hooks.handle(
             LogicalRequest(
                 new_request_id(), "update", f"{point}root/renew", token=token, data=data, remote_address="127.0.0.1"
@@ -118,14 +118,19 @@ async def report_expiry(core: Core) -> None:
         if notice := expiry_notice(not_before, not_after, now, _NOTICE_SECONDS):
             cause = f"the default issuer of {path} {notice}, and with it all of its certificates"
             expiring[path] = AdvanceNotice(cause) if now < not_after else cause
-        for id_, earlier in (await _earlier_certificates(tenant, mount, issuer)).items():
-            not_before, not_after = _validity(earlier)
-            notice = expiry_notice(not_before, not_after, now, _NOTICE_SECONDS)
-            if notice and now < not_after + _NOTICE_SECONDS:
-                superseded[f"{path}issuer/{id_}"] = AdvanceNotice(
-                    f"the CA at {path} has been renewed, but devices may still have its earlier certificate, which "
-                    f"{notice}. The new one is at /v1/{path}ca/pem"
-                )
+        roots = {
+            await _read_certificate(tenant, mount, "listener/ca/pem") or issuer: "listener/ca/pem",
+            issuer: "ca/pem",
+        }
+        for root, source in roots.items():
+            for id_, earlier in (await _earlier_certificates(tenant, mount, root)).items():
+                not_before, not_after = _validity(earlier)
+                notice = expiry_notice(not_before, not_after, now, _NOTICE_SECONDS)
+                if notice and now < not_after + _NOTICE_SECONDS:
+                    superseded[f"{path}issuer/{id_}"] = AdvanceNotice(
+                        f"the CA at {path} has been renewed, but devices may still have its earlier certificate, "
+                        f"which {notice}. The new one is at /v1/{path}{source}"
+                    )
     if core.namespaces is namespaces:
         core.problems.replace("ca_expiry", expiring)
         core.problems.replace("ca_trust", superseded)
@@ -136,8 +141,9 @@ async def _earlier_certificates(tenant: Tenant, mount: Mount, root: x509.Certifi
     earlier = {}
     with suppress(CaveauError):
         issuers = (await mount.call_engine(tenant.store, "list", "issuers")).data["key_info"]
-        key_ids = {info["key_id"] for info in issuers.values() if info["is_default"]}
-        for id_ in [id_ for id_, info in issuers.items() if info["key_id"] in key_ids and not info["is_default"]]:
+        serials = {id_: int(info["serial_number"].replace(":", ""), 16) for id_, info in issuers.items()}
+        key_ids = {info["key_id"] for id_, info in issuers.items() if serials[id_] == root.serial_number}
+        for id_ in [id_ for id_, info in issuers.items() if info["key_id"] in key_ids]:
             other = await _read_certificate(tenant, mount, f"issuer/{id_}/pem")
             if other and other.issuer == other.subject == root.subject and _validity(other)[1] < _validity(root)[1]:
                 earlier[id_] = other

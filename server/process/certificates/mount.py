@@ -71,9 +71,7 @@ async def permitted_names(tenant: Tenant | None, path: str, names: Sequence[str]
     if tenant is None:
         return names
     try:
-        issuer = x509.load_pem_x509_certificate(
-            (await _get_mount(tenant.router, path).call_engine(tenant.store, "read", "ca/pem")).body or b""
-        )
+        _, issuer = await _signer(tenant, _get_mount(tenant.router, path))
         constraints = issuer.extensions.get_extension_for_class(x509.NameConstraints).value
     except CaveauError, ValueError, x509.ExtensionNotFound:
         return names
@@ -102,7 +100,7 @@ def _is_postdated(tenant: Tenant, pair: CertificatePair) -> bool:
 
 
 async def _is_withdrawn(tenant: Tenant, path: str, pair: CertificatePair) -> bool:
-    """Return whether the certificate was revoked, or its issuer revoked or deleted."""
+    """Return whether the certificate or a CA in its chain was revoked, or its issuer deleted."""
     try:
         call_mount = partial(_get_mount(tenant.router, path).call_engine, tenant.store)
         with contextlib.suppress(NotFound):  # the mount has been replaced
@@ -110,10 +108,24 @@ async def _is_withdrawn(tenant: Tenant, path: str, pair: CertificatePair) -> boo
                 return True
         ids = (await call_mount("list", "issuers")).data["keys"]
         issuers = [(await call_mount("read", f"issuer/{issuer_id}")).data for issuer_id in ids]
+        revoked = await _with_revoked_chain(tenant, _get_mount(tenant.router, path), ids)
     except CaveauError:
         return False
-    pems = [issuer["certificate"].encode() for issuer in issuers if not issuer["revoked"]]
+    pems = [each["certificate"].encode() for each in issuers if not (each["revoked"] or each["issuer_id"] in revoked)]
     return not any(_has_issued(x509.load_pem_x509_certificate(pem), pair.certificate) for pem in pems)
+
+
+async def _with_revoked_chain(tenant: Tenant, mount: Mount, ids: Sequence[str]) -> list[str]:
+    """Return the issuers whose chain is revoked, or none if a new certificate would be no better."""
+
+    async def is_revoked(ref: str) -> bool:
+        return "chain_revoked" in (await mount.call_engine(tenant.store, "read", f"issuer/{ref}/json")).data
+
+    revoked = [id_ for id_ in ids if await is_revoked(id_)]
+    with contextlib.suppress(InvalidRequest):  # there is no signer
+        if revoked and not await is_revoked((await _signer(tenant, mount))[0]):
+            return revoked
+    return []
 
 
 def _serial(certificate: x509.Certificate) -> str:
@@ -137,6 +149,19 @@ def _get_mount(router: Router, path: str) -> Mount:
     return mount
 
 
+async def _signer(tenant: Tenant, mount: Mount) -> tuple[str, x509.Certificate]:
+    """Return the reference and the certificate of the issuer for listeners. Raises CaveauError."""
+    from ....engines.pki.store import Store  # a server without a PKI mount does not load it
+
+    if isinstance(mount.engine, Store) and (
+        own := await mount.engine.setup_issuer(PrefixView(tenant.store, mount.prefix))
+    ):
+        return own.id, own.certificate
+    if not (pem := (await mount.call_engine(tenant.store, "read", "ca/pem")).body):
+        raise InvalidRequest(f"{mount.point} has no issuer yet")
+    return "default", x509.load_pem_x509_certificate(pem)
+
+
 async def _sign(
     tenant: Tenant, path: str, request: CertificateRequest, key: str, postdated: x509.Certificate | None
 ) -> CertificatePair:
@@ -145,13 +170,11 @@ async def _sign(
     The certificate and its key are stored at ``key`` in the same transaction. It expires no earlier than ``postdated``.
     """
     mount = _get_mount(tenant.router, path)
-    if not (issuer := (await mount.call_engine(tenant.store, "read", "ca/pem")).body):
-        raise InvalidRequest(f"{mount.point} has no issuer yet")
-    authority, now = x509.load_pem_x509_certificate(issuer), tenant.clock.time()
+    (issuer_ref, authority), now = await _signer(tenant, mount), tenant.clock.time()
     issuer_ttl = authority.not_valid_after_utc.timestamp() - now
     min_ttl = postdated.not_valid_after_utc.timestamp() - now if postdated else 0
     if issuer_ttl <= 0:
-        raise InvalidRequest(f"the default issuer of the PKI mount {mount.point} has expired: create a new issuer")
+        raise InvalidRequest(f"the issuer of the PKI mount {mount.point} has expired: create a new issuer")
     max_ttl = min(
         issuer_ttl,
         tenant.routing.ttls(mount.point)[1],
@@ -163,12 +186,13 @@ async def _sign(
             f"If the time is right, run `caveau write {mount.point}revoke serial_number={_serial(postdated)}`"
         )
     csr = request.csr.public_bytes(Encoding.PEM).decode()
+    ttl = int(min(issuer_ttl, max(_CERTIFICATE_TTL_SECONDS, math.ceil(min_ttl))))
     logical_request = LogicalRequest(
         new_request_id(),
         "update",
         f"{mount.point}sign-verbatim",
         token=await tenant.create_internal_token("certificate", _TOKEN_TTL_SECONDS),
-        data={"csr": csr, "ttl": int(min(issuer_ttl, max(_CERTIFICATE_TTL_SECONDS, math.ceil(min_ttl))))},
+        data={"csr": csr, "issuer_ref": issuer_ref, "ttl": ttl},
         remote_address="127.0.0.1",
         also_store=lambda view, response: _store_pair(view, mount, key, _pair_from_response(request, response)),
     )

@@ -1,26 +1,33 @@
-"""Recognizes the root CA that ``caveau setup`` has created, in this release or an earlier one.
+"""Records which CA is that of ``caveau setup``. The mount stores it, and ``caveau setup -new-ca`` replaces it there.
 
-Only a CA of ``caveau setup -new-ca`` is marked. The name of a server's first CA proves nothing, because the guides and
-the UI suggest the same one.
+Until then, it has to be recognized, once: at the first start of a new server, or after an upgrade from 0.11.0 or
+earlier. The name of a server's first CA proves nothing, because the guides and the UI suggest the same one.
 """
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, Final
 
 import orjson
 
+from ....framework.storage import View
+from ....framework.toolkit.intact_reads import IntactView
+from ....storage.prefix import PrefixView
+from ...mounts.layout import LISTENER_CERTIFICATES
 from ...version_history import VERSIONS_KEY
 
 if TYPE_CHECKING:
     from cryptography import x509
 
+    from ....engines.pki.authorities import Issuer
+    from ....engines.pki.store import Store
     from ...config import ServerConfig
+    from ...mounts.mounts import Mount
     from ...namespaces.tenant import Tenant
 
-REPLACEMENT_UNIT: Final = "caveau setup"
-"""The organizational unit in the subject of a CA that has replaced the first one."""
+_REPLACEMENT_SUBJECT: Final = re.compile(r"CN=Home CA [\d-]{10} [0-9a-f]{4},OU=caveau setup")  # up to 0.11.0
 _REQUEST: Final = "setup/authority"  # in cli/setup/caveau.hcl
 _SUBJECT: Final = "CN=Home CA"
 _BACKDATING_SECONDS: Final = 30, 86400  # depending on the release
@@ -37,13 +44,43 @@ def request_fields(config: ServerConfig) -> Mapping[str, Any]:
     return next((item.fields for item in config.first_requests if item.path == _REQUEST), {})
 
 
-async def is_created_by_setup(tenant: Tenant, point: str, root: x509.Certificate) -> bool:
-    """Return whether ``root``, an issuer of the mount at ``point``, is the setup's CA or a renewal of it."""
+async def setup_issuer(tenant: Tenant, mount: Mount) -> Issuer | None:
+    """Return the setup's CA if it is in this mount, on the active node. Raises StoreError."""
     fields = request_fields(tenant.current.config)
-    if fields.get("path") != f"{point}root/generate/internal":
+    if fields.get("path") != f"{mount.point}root/generate/internal":
+        return None
+    from ....engines.pki.store import SETUP_CA, Store  # a server without a PKI mount does not load it
+
+    if not isinstance(engine := mount.engine, Store):
+        return None
+
+    async def record(storage: View) -> None:
+        if await storage.get(SETUP_CA) is None and (issuer := await _trusted_issuer(tenant, engine, storage)):
+            is_own = await _is_created_by_setup(tenant, fields, issuer.certificate)
+            engine.save_setup_issuer(storage, issuer.id if is_own else "")
+
+    await engine.transact(record)
+    return await engine.setup_issuer(PrefixView(tenant.store, mount.prefix))
+
+
+async def _trusted_issuer(tenant: Tenant, engine: Store, storage: View) -> Issuer | None:
+    """Return the issuer of the listener's latest certificate, which the clients trust, or else the default issuer."""
+    from .pair import CertificatePair
+
+    authorities, view = await engine.authorities(storage), IntactView(tenant.store)
+    pems = [await view.get(LISTENER_CERTIFICATES + name) for name in await view.list(LISTENER_CERTIFICATES)]
+    certificates = [CertificatePair(pem).certificate for pem in pems if pem]
+    latest = max(certificates, key=lambda certificate: certificate.not_valid_before_utc, default=None)
+    signers = [each for each in authorities.issuers_of_certificate(latest) if not each.revoked] if latest else []
+    default = authorities.issuer("default")
+    return default if default in signers else max(signers, key=lambda issuer: issuer.expires_at, default=default)
+
+
+async def _is_created_by_setup(tenant: Tenant, fields: Mapping[str, Any], root: x509.Certificate) -> bool:
+    if root.issuer != root.subject:
         return False
     if root.subject.rfc4514_string() != _SUBJECT:
-        return any(part.rfc4514_string() == f"OU={REPLACEMENT_UNIT}" for part in root.subject)
+        return bool(_REPLACEMENT_SUBJECT.fullmatch(root.subject.rfc4514_string()))
     domains = _permitted_domains(root)
     if domains and domains == set(fields.get("data", {}).get("permitted_dns_domains", ())):
         return True

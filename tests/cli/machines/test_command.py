@@ -140,7 +140,7 @@ def test_another_server_gets_neither_the_code_nor_the_credential(caveau, add, si
     with pytest.raises(ClientError, match="failed to verify"):
         read_password(load_credential("careful")._replace(address=https.address))
     received = {(request.path, request.body, *sorted(request.headers)) for request in https.requests}
-    assert received == {("/v1/pki/ca_chain", None, "accept-encoding", "host", "user-agent")}
+    assert received == {("/v1/pki/listener/ca_chain", None, "accept-encoding", "host", "user-agent")}
 
 
 def test_the_code_names_the_namespace_and_the_auth_method(caveau, add):

@@ -86,3 +86,25 @@ async def test_an_excluded_common_name_does_not_evade_the_role(server, limit):
     with pytest.raises(InvalidRequest, match="not allowed in this role"):
         await issue(server, ANY_NAME | limit, request)
     assert await issue(server, ANY_NAME | limit | {"server_flag": False}, request) == []
+
+
+TERRAFORM = APPS | {"allow_ip_sans": True, "allow_localhost": True}
+
+
+@pytest.mark.parametrize(
+    ("general", "request_", "listing"),
+    [
+        (TERRAFORM, BY_ADDRESS, {"allowed_ip_sans_cidr": ADDRESS}),
+        (TERRAFORM, BY_ADDRESS | {"ip_sans": f"::ffff:{ADDRESS}"}, {"allowed_ip_sans_cidr": f"{ADDRESS}/32"}),
+        (APPS | {"allowed_ip_sans_cidr": "192.0.2.0/24"}, BY_ADDRESS, {"allowed_ip_sans_cidr": ADDRESS}),
+        (ANY_NAME, {"common_name": "Caveau.lan"}, {"allowed_domains": "caveau.lan"}),
+        (ANY_NAME, {"common_name": "*.lan"}, {"allowed_domains": "*.lan"}),
+    ],
+)
+async def test_only_a_role_that_lists_it_certifies_a_name_of_the_server(server, general, request_, listing):
+    await server.call("update", "sys/config/address", {"address": f"https://{ADDRESS}:8200"})
+    with pytest.raises(InvalidRequest, match="could impersonate this server"):
+        await issue(server, general, request_, "pki")
+    assert await issue(server, general, request_, "other")
+    assert await issue(server, general, {"common_name": "a.apps.lan"}, "pki")
+    assert await issue(server, general | listing, request_, "pki")

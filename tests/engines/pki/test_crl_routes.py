@@ -280,17 +280,19 @@ async def test_the_crl_numbers_of_a_renewed_ca_continue(pki):
 
 @pytest.mark.parametrize("is_deleted", [False, True])
 async def test_a_crl_is_built_without_reading_each_revocation(pki, monkeypatch, is_deleted):
-    """This also holds for the revocations of an earlier CA with the same name."""
+    """Those of an earlier CA with the same name are read once, because any of them could be this CA's."""
     for external, key_id in ((ExternalCa(), b"former"), (ExternalCa(), b"current")):
         if is_deleted:
             await pki("delete", "root")
         await pki.post("issuers/import/bundle", pem_bundle=external.bundle(key_id))
         for serial in range(1, 41):
             await pki.post("revoke", certificate=pem(external.sign(serial + 100 * (key_id == b"current"), key_id)))
+    await pki.get("crl/rotate")
     keys, get = set(), type(pki.store).get
     monkeypatch.setattr(type(pki.store), "get", lambda store, key: keys.add(key) or get(store, key))
     await pki.get("crl/rotate")
-    assert 0 < sum("/revoked/" in key for key in keys) <= (16 if is_deleted else 32)
+    assert keys
+    assert not [key for key in keys if "/revoked/" in key]
 
 
 async def test_disabled_crl_is_empty(ca):
@@ -361,3 +363,25 @@ async def test_the_settings_of_vault_enterprise_are_returned_as_off(ca):
     for settings in (await ca.post("config/crl", unified_crl=True), await ca.get("config/crl")):
         for name in ("cross_cluster_revocation", "unified_crl", "unified_crl_on_existing_paths"):
             assert settings[name] is False
+
+
+async def test_a_crl_has_a_revocation_behind_many_of_a_ca_with_the_same_name_and_key_id(pki):
+    own = ExternalCa()
+    for external, serials in ((ExternalCa(), range(1, 21)), (own, [0x7777])):
+        await pki.post("issuers/import/bundle", pem_bundle=external.bundle(b"former"))
+        for serial in serials:
+            await pki.post("revoke", certificate=pem(external.sign(serial, b"former")))
+        await pki("delete", "root")
+    await pki.post("issuers/import/bundle", pem_bundle=own.bundle(b"current"))
+    await pki.get("crl/rotate")
+    assert [entry.serial_number for entry in await crl(pki)] == [0x7777]
+
+
+async def test_a_copy_that_a_ca_with_the_same_name_has_signed_does_not_revoke_an_intermediate(pki):
+    parent, namesake, intermediate = ExternalCa(), ExternalCa(), ExternalCa("Intermediate")
+    real, copy = (signer.sign(7, None, ca=intermediate, ca_key_id=b"key") for signer in (parent, namesake))
+    assert real.tbs_certificate_bytes == copy.tbs_certificate_bytes
+    imported = await pki.post("issuers/import/bundle", pem_bundle=pem(real) + intermediate.key_pem)
+    await pki.post("issuers/import/bundle", pem_bundle=namesake.bundle(b"other"))
+    await pki.post("revoke", certificate=pem(copy))
+    assert not (await pki.get(f"issuer/{imported['imported_issuers'][0]}"))["revoked"]

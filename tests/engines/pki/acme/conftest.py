@@ -28,6 +28,9 @@ class System:
     def signs_listener(self):
         return False
 
+    async def is_chain_revoked(self, certificates):
+        return False
+
     def public_url(self):
         return ""
 

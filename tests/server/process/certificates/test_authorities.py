@@ -12,9 +12,8 @@ from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.config import ConfigError
 from caveau.server.config.init_requests import InitRequest
 from caveau.server.process.certificates.authorities import renew_root_if_due, report_expiry
-from caveau.server.process.certificates.setup_ca import REPLACEMENT_UNIT
 from caveau.tests.server.harness import Server
-from caveau.tests.server.process.certificates.test_renewer import DAY, generate_root, with_renewer
+from caveau.tests.server.process.certificates.test_renewer import DAY, generate_root, served_certificate, with_renewer
 from caveau.tests.server.process.certificates.test_renewer import server as server
 from caveau.tests.support.problems import appears, clears
 from caveau.tests.support.tools import require
@@ -162,10 +161,14 @@ async def test_unusable_certificate_files_are_reported(server, tmp_path):
         await clears(server.core, "certificate_files")
 
 
+REPLACEMENT = {"common_name": "Home CA 2026-12-01 0a1b", "ou": "caveau setup"}
+
+
 @pytest.mark.parametrize(("configured", "generated", "delay", "is_renewed"), [
     pytest.param(SETUP, SETUP, 9 * DAY, True, id="setup, with another version history"),
     pytest.param(OTHER_NAMES, SETUP, 0, True, id="setup, restored on another machine"),
-    pytest.param(OTHER_NAMES, SETUP | {"common_name": "New", "ou": REPLACEMENT_UNIT}, 600, True, id="setup -new-ca"),
+    pytest.param(OTHER_NAMES, SETUP | REPLACEMENT, 600, True, id="setup -new-ca of release 0.11.0"),
+    pytest.param(OTHER_NAMES, SETUP | REPLACEMENT | {"common_name": "Other"}, 600, False, id="only that unit"),
     pytest.param(None, SETUP, 0, False, id="installed manually"),
     pytest.param(SETUP, OTHER_NAMES, 600, False, id="replaced for another domain"),
     pytest.param(FIRST_SETUP, FIRST_SETUP, 600, False, id="replaced under the same name"),
@@ -179,3 +182,25 @@ async def test_only_the_ca_of_the_setup_is_renewed_automatically(server, configu
     await report_expiry(server.core)
     assert (await current_root(server) != first) == is_renewed
     assert [problem.kind for problem in server.core.problems.current()] == ["ca_trust" if is_renewed else "ca_expiry"]
+
+
+async def test_the_ca_of_the_setup_signs_the_listener_and_is_renewed_whichever_issuer_is_the_default(server, tmp_path):
+    async def listener_ca():
+        return x509.load_pem_x509_certificate((await server.call("read", "pki/listener/ca/pem", token="")).body)
+
+    own = await home_root(server, SETUP, SETUP)
+    async with with_renewer(server, tmp_path, "a.example") as (listener, renewer):
+        await renewer.renew_if_due()
+        await server.call("update", "pki/root/generate/internal", SETUP | {"issuer_name": "namesake"})
+        await server.call("update", "pki/config/issuers", {"default": "namesake"})
+        default = await current_root(server)
+        server.clock.advance(YEAR)
+        await renewer.renew_if_due()
+        assert await listener_ca() == own != default
+        (await served_certificate(listener)).verify_directly_issued_by(own)
+        server.clock.advance(8 * YEAR)
+        await renewer.renew_if_due()
+        renewed = await listener_ca()
+        assert (renewed != own, renewed.public_key(), await current_root(server)) == (True, own.public_key(), default)
+        await server.call("update", "pki/config/setup-ca", {"issuer_ref": ""})
+        assert await listener_ca() == default

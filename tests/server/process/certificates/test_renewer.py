@@ -240,7 +240,7 @@ async def test_an_expired_issuer_is_reported(server, tmp_path, caplog):
     await asyncio.to_thread(load_or_create_pair, settings)
     async with serving(settings) as listener:
         await CertificateRenewer(server.core, listener, lambda: None, asyncio.Lock()).renew_if_due()
-    assert "the default issuer of the PKI mount pki/ has expired" in caplog.text
+    assert "the issuer of the PKI mount pki/ has expired" in caplog.text
 
 
 async def test_nodes_with_the_same_names_share_one(server, tmp_path):
