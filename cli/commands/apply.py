@@ -64,6 +64,7 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
     import asyncio
 
     from ...server.apply.applier import Applier
+    from ...server.apply.own_login import own_login_paths
     from ..http_api import HttpApi
 
     applied: list[Change] = []
@@ -77,7 +78,10 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
         applier = Applier(api, configuration, record_change)
         result = await applier.plan()
         if execute:
-            await asyncio.to_thread(_confirm_deletions, run, result.changes)
+            deletions = [change for change in result.changes if change.action == "delete"]
+            own_paths = await own_login_paths(api) if deletions else set()
+            own = [change for change in deletions if change.resolved and change.resolved[0].path.lower() in own_paths]
+            await asyncio.to_thread(_confirm_deletions, run, deletions, own)
             result.problems += await applier.apply(result)
             result.changes = applied
         return result
@@ -85,22 +89,27 @@ async def _plan_and_apply(run: Invocation, configuration: DeclaredConfig, *, exe
         api.close()
 
 
-def _confirm_deletions(run: Invocation, changes: Sequence[Change]) -> None:
+def _confirm_deletions(run: Invocation, changes: Sequence[Change], own: Sequence[Change]) -> None:
     """Ask for confirmation before deleting data that the configuration cannot recreate, unless ``-yes`` is set.
 
-    There is no prompt without a terminal. Raises CommandError if the user declines, or if the files may be missing only
-    temporarily.
+    The caller logs in with the objects in ``own``. Without a terminal, only those need ``-yes``. Raises CommandError if
+    the user declines, or if the files may be missing only temporarily.
     """
     from ...server.apply.checkout import update_in_progress
 
-    destructive = [change for change in changes if change.loses != "nothing"]
+    destructive = [change for change in changes if change.loses != "nothing" or change in own]
     if not destructive or run.flags.get_bool("yes"):
         return
     if reason := update_in_progress(Path(run.args[0])):
         raise CommandError(f"Nothing was changed. {destructive[0].name} may be missing only temporarily: {reason}", 1)
+    lockout = f"Your own login depends on {', '.join(printable(change.name) for change in own)}."
     if not sys.stdin.isatty():
+        if own:
+            raise CommandError(f"Nothing was changed. {lockout} Declare that, or add -yes to delete it anyway.", 1)
         return
     print("\n".join(map(_format_change, destructive)))
+    if own:
+        terminal.warn(lockout)
     objects, pronoun = ("this object", "it") if len(destructive) == 1 else (f"these {len(destructive)} objects", "them")
     if not terminal.confirm(f"The configuration does not contain {objects}. Delete {pronoun}, including all data?"):
         raise CommandError("Nothing was changed.", 1)
@@ -171,7 +180,7 @@ APPLY = Command(
     "    $ caveau apply home/\n\n"
     "For the file format, see docs/apply.md.",
     summary="Apply a declarative configuration to a server", usage="[options] DIR", arity=ONE,
-    flags=(*FLAGS, Flag("yes", "bool", "Do not prompt before deleting data that the configuration cannot recreate.")),
+    flags=(*FLAGS, Flag("yes", "bool", "Do not prompt before deleting data, or objects that you log in with.")),
 )  # fmt: skip
 
 PLAN = Command(
