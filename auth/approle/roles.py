@@ -3,6 +3,7 @@
 ``role/<name>`` stores a role, and ``role-id/<hash of the role ID>`` stores its name. Its secret IDs are stored under
 ``secret/<uid>/``, ``accessor/<uid>/`` and ``end/``. Each new role gets a new uid, so old secret IDs stay invalid when a
 deleted role is recreated. ``gone/<uid>`` marks a deleted role whose data still has to be removed.
+``former-role-id/<name>/<hash>`` stores a role ID that the role has had, by which its earlier tokens are found.
 
 Roles migrated from Vault or OpenBao have an ``hmac_key``. Only the old server's hashes of their secret IDs are
 available, so their new secret IDs are hashed the same way.
@@ -145,6 +146,10 @@ class Roles(Engine):
                 return True
         return False
 
+    async def former_role_ids(self, storage: ReadView, name: str) -> list[str]:
+        folder = f"former-role-id/{name}/"
+        return [raw.decode() for hashed in await storage.list(folder) if (raw := await storage.get(folder + hashed))]
+
     async def store_role(self, storage: View, role: Role, old: Role | None = None) -> None:
         """Validate and store a role, replacing ``old`` if given, and update the role ID index.
 
@@ -158,6 +163,7 @@ class Roles(Engine):
             storage.put(index, role.name.encode())
             if old is not None:
                 storage.delete(f"role-id/{self.hash(old.role_id)}")
+                storage.put(f"former-role-id/{role.name}/{self.hash(old.role_id)}", old.role_id.encode())
         storage.put(f"role/{role.name}", role.dump())
 
     @list_("role")
@@ -215,6 +221,8 @@ class Roles(Engine):
             req.storage.put(f"gone/{role.uid}", b"", new=True)
         system, role_id = self.context.system, role.role_id if role else ""
         warnings = await system.account_deleted(req, role_id, role_name=p.role_name) if system is not None else []
+        for hashed in await req.storage.list(folder := f"former-role-id/{p.role_name}/"):
+            req.storage.delete(folder + hashed)
         return Response(warnings=warnings) if warnings else None
 
 

@@ -43,8 +43,9 @@ class PasskeyAuthMethod(Protocol):
     async def login_with_passkey(self, req: Request, username: str) -> Response: ...
 
 
-class _AppRoleMethod(Protocol):
+class AppRoleMethod(Protocol):
     async def has_role_id(self, storage: ReadView, role_id: str, *, ignore_case: bool) -> bool: ...
+    async def former_role_ids(self, storage: ReadView, name: str) -> list[str]: ...
 
 
 @record_class(frozen=True, slots=True)
@@ -213,7 +214,7 @@ class Accounts:
                 return await self.read(req, login) is not None
             if login.type == "approle":
                 mount = await self._mount_of(req, login)
-                engine, storage = cast(_AppRoleMethod, mount.engine), PrefixView(root_view(req), mount.prefix)
+                engine, storage = cast(AppRoleMethod, mount.engine), PrefixView(root_view(req), mount.prefix)
                 ignore_case = mount.entry.config.case_sensitive_alias is not True
                 return await engine.has_role_id(storage, login.name, ignore_case=ignore_case)
         except StorageDamaged:

@@ -59,4 +59,6 @@ class EntityLogins:
         if mfa.enforcements and (needed := await mfa.required_enforcements(view, namespace, req.mount, profile)):
             await self._mfa_logins().begin(req, response, auth, profile, role, needed)
         else:
-            await self._logins.issue_token(req, response, auth, profile, role, req.logical_request.path)
+            request = req.logical_request
+            has_mfa = request.parent is not None and request.parent.passkey_verified
+            await self._logins.issue_token(req, response, auth, profile, role, request.path, has_mfa=has_mfa)

@@ -1,4 +1,4 @@
-"""No client request is rejected during a rolling upgrade of a cluster."""
+"""During a rolling upgrade of a cluster, no client request is rejected, and no revoked token is accepted."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import threading
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -54,6 +55,7 @@ class UpgradeCluster(ThreeNodeCluster):
         client.secrets.kv.v1.create_or_update_secret("x", {"v": "1"}, mount_point="kv")
         client.sys.create_or_update_policy("app", APP)
         client.auth.token.create_or_update_role("job", allowed_policies=["app"], orphan=True, token_period="1h")
+        client.sys.enable_auth_method("approle")
         client.sys.enable_auth_method("userpass")
         client.auth.userpass.create_or_update_user("ann", "secret", policies=["app"])
 
@@ -123,6 +125,41 @@ def exchange_tokens(cluster: UpgradeCluster, one: str, other: str) -> dict[str, 
     return tokens
 
 
+def revoke_tokens(cluster: UpgradeCluster, label: str) -> dict[str, str]:
+    """Log in and revoke in each way that a release records differently, and return the revoked tokens."""
+    root, tokens = cluster.client_for("b"), {}
+
+    def write(path: str, **data: Any) -> Any:
+        return with_retries(lambda: root.write_data(path, data=data))
+
+    for kind in ("service", "batch"):
+        name = f"{label}-{kind}"
+        write(f"auth/approle/role/{name}", role_id=name, token_policies="app", token_type=kind)
+        for role_id in (name, f"{name}-2"):
+            write(f"auth/approle/role/{name}/role-id", role_id=role_id)
+            secret_id = write(f"auth/approle/role/{name}/secret-id")["data"]["secret_id"]
+            tokens[f"role {role_id}"] = write("auth/approle/login", role_id=role_id, secret_id=secret_id)["auth"]
+        with_retries(lambda name=name: root.delete(f"auth/approle/role/{name}"))
+
+        write(f"sys/auth/{name}", type="userpass")
+        for user in ("moved", "disabled"):
+            write(f"auth/{name}/users/{user}", password="secret", token_policies="app", token_type=kind)
+            tokens[f"{user} {name}"] = write(f"auth/{name}/login/{user}", password="secret")["auth"]
+        entity = with_retries(lambda name=name: root.read(f"identity/entity/id/{tokens[f'moved {name}']['entity_id']}"))
+        target = write("identity/entity", name=name)["data"]["id"]
+        write(f"identity/entity-alias/id/{entity['data']['aliases'][0]['id']}", canonical_id=target)
+        write(f"identity/entity/id/{target}/sessions/revoke", all=True)
+        assert_rejected(cluster, {name: tokens[f"moved {name}"]["client_token"]})
+        with_retries(lambda name=name: root.sys.disable_auth_method(name))
+    return {description: auth["client_token"] for description, auth in tokens.items()}
+
+
+def assert_rejected(cluster: UpgradeCluster, tokens: dict[str, str]) -> None:
+    for token, name in itertools.product(tokens.values(), cluster.nodes):
+        with pytest.raises(hvac.exceptions.Forbidden):
+            with_retries(partial(cluster.client_for(name, token).read, "kv/x"))
+
+
 @contextlib.contextmanager
 def background_load(cluster: UpgradeCluster) -> Iterator[None]:
     """Create tokens on each node and use them on the others in the background. On exit, assert that no request
@@ -165,11 +202,14 @@ def test_no_request_fails_during_a_rolling_upgrade(tmp_path: Path) -> None:
         with background_load(cluster):
             cluster.restart("b", CAVEAU)
             tokens = exchange_tokens(cluster, "a", "b")  # The released version is the leader.
+            assert_rejected(cluster, revoked := revoke_tokens(cluster, "old"))
             cluster.restart("c", CAVEAU)
             cluster.nodes["a"].client.sys.step_down()
             cluster.leader("b", "c")
             tokens |= exchange_tokens(cluster, "a", "b")  # The released version is a follower.
+            assert_rejected(cluster, revoked := revoked | revoke_tokens(cluster, "new"))
             cluster.restart("a", CAVEAU)
+            assert_rejected(cluster, revoked)
             use_tokens(cluster, tokens)
             tokens |= create_tokens(cluster.client_for("a"))
             use_tokens(cluster, tokens)

@@ -32,7 +32,6 @@ from ...mounts.mounts import Router
 from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
-from ..tokens.token_trees import was_issued_before
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .abandoned import abandoned_key, abandoned_record, report_abandoned
 from .lease import (
@@ -286,7 +285,7 @@ class Revocations:
         return self.schedule_prefix_revocation(txn, prefix, until)
 
     def revoke_mount_tokens(self, view: View, point: str, until: float = 0.0) -> Callable[[], Awaitable[bool]]:
-        """Revoke all tokens that the auth mount at ``point`` has issued up to ``until`` (0 for now).
+        """Revoke all tokens that the auth mount at ``point`` has issued. ``until`` is the cutoff (0 for now).
 
         The tokens are rejected from the commit on. Then call the returned function: it deletes them if there are few,
         and returns whether it did. Otherwise they are deleted in the background.
@@ -378,10 +377,7 @@ class Revocations:
 
         async def revoke_one(id_: str) -> None:
             entry = await self._leases.for_revocation(self._store, id_)
-            issued_at = (
-                0.0 if entry is None else entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
-            )
-            if was_issued_before(issued_at, cutoff_ms, self._clock.time()):
+            if entry is None or self._precedes_cutoff(entry, folder, cutoff_ms):
                 await self._revoke_or_reschedule(id_)
 
         async def finish(txn: Transaction) -> None:
@@ -391,6 +387,14 @@ class Revocations:
         folder, cutoff_ms = _with_trailing_slash(unescape(due.id)), round(due.when * 1000)
         await self._run_steps(due, self._leases.index.walk(folder), revoke_one)
         await self._store.run(finish)
+
+    def _precedes_cutoff(self, entry: LeaseEntry | TokenEntry, folder: str, cutoff_ms: int) -> bool:
+        issue_time = entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
+        # The placeholder of a damaged token has no time, and no path.
+        if isinstance(entry, TokenEntry) and issue_time and self._tokens.disabled.is_pending(self._namespace, folder):
+            return self._tokens.disabled.covers(entry)
+        # A time in the future is from before the clock was set back.
+        return int(issue_time * 1000) <= cutoff_ms or issue_time > self._clock.time()
 
     async def _run_steps(self, due: DueEntry, ids: AsyncIterator[str], work: Callable[[str], Awaitable[None]]) -> None:
         """Call ``work`` for all IDs. However many there are, the job of ``due`` is overdue only if no call finishes."""

@@ -24,7 +24,7 @@ from ..policy.subject import Subject, Subjects
 from ..requests.privileged import root_view
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import ACCOUNT, ALIAS_METADATA, BROWSER, LOGIN, MOUNT, TokenEntry, login_key
+from ..tokens.entry import ACCOUNT, ALIAS_METADATA, BROWSER, LOGIN, MFA, MOUNT, TokenEntry, login_key
 from ..tokens.tokens import TokenStore
 from .browser import describe_browser
 from .failures import LockoutSite
@@ -50,7 +50,15 @@ class Logins:
     _on_login: Callable[[CoreRequest, str], Awaitable[None]]  # gets the entity's ID, in the login's transaction
 
     async def issue_token(
-        self, req: CoreRequest, response: Response, auth: Auth, profile: Subject | None, role: str, path: str
+        self,
+        req: CoreRequest,
+        response: Response,
+        auth: Auth,
+        profile: Subject | None,
+        role: str,
+        path: str,
+        *,
+        has_mfa: bool,
     ) -> None:
         """Create the token for a login through ``path``, and add it to the response. Raises InvalidRequest.
 
@@ -68,7 +76,7 @@ class Logins:
         default, maximum = self.routing.ttls(mount.point)
         granted = calculate_ttl(wanted=auth.ttl, default=default, system_max=maximum, max_ttl=auth.max_ttl,
                      explicit_max=auth.explicit_max_ttl, period=auth.period, start=now, now=now)  # fmt: skip
-        extensions: dict[str, Any] = {}
+        extensions: dict[str, Any] = {MFA: True} if has_mfa else {}
         if profile is not None:
             extensions[LOGIN] = login_key(mount.entry.accessor, auth.alias_name)
             extensions[ALIAS_METADATA] = _alias_metadata(profile, mount.entry.accessor, auth)

@@ -148,15 +148,18 @@ class Grantee(Subject, Protocol):
     def grants_by_holder(self) -> Sequence[tuple[str, tuple[KvGrant, ...]]]: ...
 
 
-def with_grants(acl: ACL, profile: Grantee | None, router: Router) -> ACL:
-    """Add the grants of an entity and its groups to an ACL. Without any, this returns the same ACL."""
+def with_grants(acl: ACL, profile: Grantee | None, router: Router, denials: ACL | None = None) -> ACL:
+    """Add the grants of an entity and its groups to an ACL. Without any, this returns the same ACL.
+
+    ``denials`` has the deny rules that beat the grants, if these are more than those of ``acl``.
+    """
     if profile is None or acl.is_root:
         return acl
     by_mount: dict[str, list[MountGrants]] = {}
     for holder, grants in profile.grants_by_holder:
         for mount in dict.fromkeys(grant.mount for grant in grants):
             by_mount.setdefault(mount, []).append(MountGrants(grants, mount, holder))
-    return GrantsACL(acl, by_mount, router) if by_mount else acl
+    return GrantsACL(acl, by_mount, router, denials) if by_mount else acl
 
 
 class GrantsACL(ACL):
@@ -166,8 +169,12 @@ class GrantsACL(ACL):
     The mount is looked up for each decision, so a cached ACL stays correct when a mount is moved, replaced or upgraded.
     """
 
-    def __init__(self, policies: ACL, by_mount: Mapping[str, Sequence[MountGrants]], router: Router) -> None:
+    def __init__(
+        self, policies: ACL, by_mount: Mapping[str, Sequence[MountGrants]], router: Router, denials: ACL | None = None
+    ) -> None:
         vars(self).update(vars(policies))  # shares the compiled rules
+        self._denials = denials or policies
+        self.expires_at, self.valid_from = self._denials.expires_at, self._denials.valid_from
         self._by_mount = by_mount
         self._router = router
         self._combined: RecentCache[tuple[object, ...], MergedRule] = RecentCache(_CACHE_SIZE)
@@ -185,7 +192,7 @@ class GrantsACL(ACL):
 
     @cached_property
     def _deny_rules(self) -> PathRules[MergedRule]:
-        return self.deny_rules()
+        return self._denials.deny_rules()
 
     def _deny_rule(self, target: _Target) -> MergedRule | None:
         """Return a ``deny`` rule that matches the target, even if another rule has priority over it."""
@@ -257,7 +264,7 @@ class GrantsACL(ACL):
 
     def is_uniform(self, folder: str) -> bool:
         """Return whether the same policy rule and the same grant levels apply to all paths below ``folder``."""
-        if not super().is_uniform(folder):
+        if not ACL.is_uniform(self._denials, folder):
             return False
         target = self._target(folder)
         if target is None:

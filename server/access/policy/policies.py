@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from time import perf_counter
 from typing import Any
@@ -25,6 +25,7 @@ from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
 from . import ACL, Policy, builtin, parse_policy
 from .kv_grants import Grantee, with_grants
+from .restrictions import as_denials, denies, restricts
 
 _log = logging.getLogger("caveau.server.policy.policies")
 
@@ -216,47 +217,65 @@ class PolicyStore:
         cached = self._compiled.get(token_policies)
         return cached[0] if cached is not None and self._is_current(cached) else None
 
-    async def acl(self, store: Store, token_policies: tuple[str, ...], profile: Grantee | None = None) -> ACL:
+    async def acl(
+        self,
+        store: Store,
+        token_policies: tuple[str, ...],
+        profile: Grantee | None = None,
+        omitted: tuple[str, ...] = (),
+    ) -> ACL:
         """Return the ACL for ``token_policies``, plus the policies and KV grants of the entity's ``profile``.
 
-        It is cached until one of its policies changes. An ACL that depends on a profile is discarded with that profile.
+        For ``omitted``, see ``TokenEntry.omitted_policies``. The ACL is cached until one of its policies changes. One
+        that depends on a profile is discarded with that profile.
         """
         compiled: RecentCache[tuple[str, ...], CachedAcl] = self._compiled if profile is None else profile.compiled
-        cached = compiled.get(token_policies)
+        cache_key = (*token_policies, "", *omitted) if omitted else token_policies
+        cached = compiled.get(cache_key)
         if cached is not None and self._is_current(cached):
             return cached[0]
-        names = (
-            token_policies
-            if profile is None or not profile.policies
-            else tuple(dict.fromkeys(token_policies + profile.policies))
-        )
+        names = dict.fromkeys(token_policies if profile is None else token_policies + profile.policies)
+        suspended = [name for name in profile.with_suspended_groups.policies if name not in names] if profile else []
+        omitted = tuple(name for name in omitted if name not in names)
         began = perf_counter()
         # Built-in policies are not read, so that a root token also works on damaged storage.
-        stored_names = [name for name in names if name not in self._builtin]
+        stored_names = [name for name in (*names, *suspended, *omitted) if name not in self._builtin]
         stored = [(key, await store.get(key)) for key in map(self._key, stored_names)]
         self._gets.observe(perf_counter() - began)
         if cached is not None and stored == cached[1] and not self._is_acl_expired(cached[0]):
             acl = cached[0]  # unchanged, although its entries were evicted from the storage cache
         else:
             records = {name: raw for name, (_, raw) in zip(stored_names, stored, strict=True) if raw}
-            decoded = [
-                await self._parse_cached(name, records[name]) if name in records else self._builtin.get(name)
-                for name in names
-            ]
-            policies = [item.policy for item in decoded if item]
-            if sum(len(policy.rules) for policy in policies) <= _MAX_INLINE_COMPILE_RULES:
-                acl = ACL(policies, profile, now=self._clock.time())
+            policies = await self._decode_all(names, records)
+            policies += [as_denials(policy, denies) for policy in await self._decode_all(suspended, records)]
+            limits = [as_denials(policy, restricts) for policy in await self._decode_all(omitted, records)]
+            if sum(len(policy.rules) for policy in (*policies, *limits)) <= _MAX_INLINE_COMPILE_RULES:
+                acl = self._compile(policies, limits, profile)
             else:
                 async with self._thread_lock:
-                    cached = compiled.get(token_policies)
+                    cached = compiled.get(cache_key)
                     if cached is not None and self._is_current(cached):  # compiled by another request in the meantime
                         return cached[0]
-                    acl = await asyncio.to_thread(ACL, policies, profile, now=self._clock.time())
-            acl = with_grants(acl, profile, self._router)
+                    acl = await asyncio.to_thread(self._compile, policies, limits, profile)
             for blocked in acl.blocked:
                 _log.warning("%s", blocked.explain(f"entity {profile.id}" if profile else ""))
-        compiled.put(token_policies, (acl, stored, store.watch(stored)))
+        compiled.put(cache_key, (acl, stored, store.watch(stored)))
         return acl
+
+    async def _decode_all(self, names: Iterable[str], records: Mapping[str, bytes]) -> list[Policy]:
+        """Return those of the policies that are built in, or are among the stored ``records``."""
+        decoded = [
+            await self._parse_cached(name, records[name]) if name in records else self._builtin.get(name)
+            for name in names
+        ]
+        return [item.policy for item in decoded if item]
+
+    def _compile(self, policies: list[Policy], limits: list[Policy], profile: Grantee | None) -> ACL:
+        """The deny rules in ``limits`` apply only to grants."""
+        now = self._clock.time()
+        acl = ACL(policies, profile, now=now)
+        with_limits = ACL(policies + limits, profile, now=now) if any(each.rules for each in limits) else acl
+        return with_grants(acl, profile, self._router, with_limits)
 
     def _is_current(self, cached: CachedAcl) -> bool:
         """Return whether a cached ACL is still valid: its policies are unchanged and none has expired."""

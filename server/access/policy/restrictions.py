@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import replace
 from typing import Final
 
-from .parse import Rule
+from .parse import Policy, Rule
 
 EVERYTHING: Final = "*"
 _FOLDER_ITSELF: Final = "/"
@@ -19,6 +21,12 @@ def restricts(rule: Rule) -> bool:
     """Return whether a rule denies requests, or has a control group, a parameter constraint or a limit."""
     limits = rule.min_wrapping_ttl or rule.max_wrapping_ttl or rule.pagination_limit
     return bool(denies(rule) or limits or rule.allowed or rule.denied or rule.required or rule.factors)
+
+
+def as_denials(policy: Policy, selects: Callable[[Rule], bool]) -> Policy:
+    """Return a policy that allows nothing, and denies the paths of the selected rules."""
+    rules = (replace(rule, capabilities=frozenset({"deny"})) for rule in policy.rules if selects(rule))
+    return replace(policy, rules=tuple(rules))
 
 
 def matched_part(pattern: str, path: str) -> str | None:

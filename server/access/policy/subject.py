@@ -41,6 +41,10 @@ class Subject(Named, Protocol):
     @property
     def policies(self) -> tuple[str, ...]: ...
     @property
+    def with_suspended_groups(self) -> Subject:
+        """The subject to which restrictions apply. It also has the groups that it has lost with an auth method."""
+
+    @property
     def compiled(self) -> RecentCache[Any, Any]:
         """A cache that is discarded when the entity or one of its groups changes."""
 

@@ -61,6 +61,7 @@ class WrappedResponse:
     creation_ttl: int
     wrapped_accessor: str = ""
     raw: bool = later_field(False, ignorable=True)
+    is_join_code: bool = later_field(False, ignorable=True)
 
 
 def has_content(response: Response) -> bool:
@@ -85,7 +86,15 @@ class Wrapping:
         self._clock = clock
 
     async def wrap(
-        self, view: View, response: Response, path: str, ttl: float, request_id: str, *, public: bool = False
+        self,
+        view: View,
+        response: Response,
+        path: str,
+        ttl: float,
+        request_id: str,
+        *,
+        public: bool = False,
+        is_join_code: bool = False,
     ) -> Response:
         """Store ``response``, and return a response with its wrapping token.
 
@@ -103,7 +112,9 @@ class Wrapping:
             raise InvalidRequest(
                 "this response is too large to wrap without a login: request it without a wrapping TTL"
             )
-        wrapped = WrappedResponse(text.decode(), path, self._clock.time(), max(1, int(ttl)), accessor, is_raw)
+        wrapped = WrappedResponse(
+            text.decode(), path, self._clock.time(), max(1, int(ttl)), accessor, is_raw, is_join_code
+        )
         return await self._store_wrapped(view, wrapped, self._routing.namespace.token_id)
 
     async def _store_wrapped(self, view: View, wrapped: WrappedResponse, namespace: str) -> Response:
@@ -163,6 +174,8 @@ class Wrapping:
     async def rewrap(self, view: View, token: str) -> Response:
         """Move the response of ``token`` to a new wrapping token, and restart its TTL."""
         entry, wrapped = await self.consume(view, token)
+        if wrapped.is_join_code:  # Revoking its creator would not find the new token.
+            raise InvalidRequest("a join code cannot be rewrapped: create a new one with caveau machine new-code")
         fresh = replace(wrapped, creation_time=self._clock.time())
         return await self._store_wrapped(view, fresh, entry.namespace)
 

@@ -23,16 +23,22 @@ BROWSER = "browser?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.browser``."""
 CREATOR = "creator?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.creators``."""
+CUTOFFS = "cutoffs?"
+"""Key in ``TokenEntry.extensions``: the pending cutoffs of ``DisabledMounts`` that precede the token."""
 GENERATION = "generation?"
 """Key in ``TokenEntry.extensions``: the generation of the token's entity when it was issued. See ``generations``."""
 IN_DOUBT = "in_doubt?"
 """Key in ``TokenEntry.extensions``: the clock's ``set_back_from`` when the token was issued or renewed in doubt."""
 LOGIN = "login?"
 """Key in ``TokenEntry.extensions``: the ``login_key`` of the login that issued a token with an entity."""
+MFA = "mfa?"
+"""Key in ``TokenEntry.extensions``: true if the login has proved a second factor, or was made with a passkey."""
 MOUNT = "mount?"
 """Key in ``TokenEntry.extensions``: the accessor of the auth mount that issued a batch token, which outlives a move."""
 MOUNT_GENERATION = "mount_generation?"
 """Key in ``TokenEntry.extensions``: see ``mount_generations``. Absent unless the mount was disabled and restored."""
+OMITTED_POLICIES = "omitted_policies?"
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.omitted_policies``."""
 ORIGIN = "origin?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.origin``. Absent if the token is its own origin."""
 ROOT_POLICY = "root"
@@ -105,6 +111,15 @@ class TokenEntry(NamedTuple):
         """
         value = self.extensions.get(CREATOR)
         return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()
+
+    @property
+    def omitted_policies(self) -> tuple[str, ...]:
+        """The policies of its ancestors with the same entity that a token lacks. They still restrict its grants."""
+        return tuple(self.extensions.get(OMITTED_POLICIES, ()))
+
+    def may_be_of_role(self, role: str) -> bool:
+        """Return whether a login's token may be from the AppRole with this name, if one is given."""
+        return not role or self.meta.get("role_name", role).lower() == role
 
     def may_be_from(self, accessor: str, login: str) -> bool:
         """Return whether a token from the mount ``accessor`` may be from the login with this key, if there is one.

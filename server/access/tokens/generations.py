@@ -47,7 +47,7 @@ class Cutoff:
 
     ``spared`` has the hashes of those that stay valid. ``is_pending`` is true until the stored ones are deleted.
     ``mount`` is the accessor of the auth mount at ``point``. It decides for the tokens that record their mount.
-    ``login`` limits the cutoff to one login of that mount.
+    ``login`` limits the cutoff to one login of that mount, and ``role`` to one of the AppRoles that have had it.
     """
 
     point: str
@@ -56,6 +56,7 @@ class Cutoff:
     is_pending: bool = True
     mount: str = ""
     login: str = later_field("", ignorable=True)
+    role: str = later_field("", ignorable=True)
 
     def covers(self, session: TokenEntry, hash_: str) -> bool:
         if session.type == "batch":  # one from an earlier release has only its creation time
@@ -66,13 +67,15 @@ class Cutoff:
             return False
         mount = self.mount and session.extensions.get(MOUNT)
         is_from_mount = mount == self.mount if mount else login_path(session).startswith(self.point)
-        is_selected = is_from_mount and session.may_be_from(self.mount, self.login)
+        is_selected = (
+            is_from_mount and session.may_be_from(self.mount, self.login) and session.may_be_of_role(self.role)
+        )
         return issued < self.number and hash_ not in self.spared and is_selected
 
 
 @record_class(frozen=True, slots=True)
 class Generation(StoredRecord):
-    """The revocations of an entity: at most one each for all of its sessions, a path of an auth mount and a login."""
+    """The revocations of an entity: at most one each for all of its sessions, a mount's path, a login and a role."""
 
     cutoffs: tuple[Cutoff, ...] = ()
 
@@ -106,7 +109,12 @@ class Generation(StoredRecord):
         )
 
     def next(
-        self, now: float, points: Mapping[str, str] = ALL_MOUNTS, spared: Collection[str] = (), login: str = ""
+        self,
+        now: float,
+        points: Mapping[str, str] = ALL_MOUNTS,
+        spared: Collection[str] = (),
+        login: str = "",
+        role: str = "",
     ) -> Generation:
         """Return the generation after revoking the sessions from the auth mounts at ``points``, by default all.
 
@@ -114,8 +122,14 @@ class Generation(StoredRecord):
         the clock, in milliseconds, so that it does not repeat a value after this record was lost.
         """
         number = max(self.number, int(now * 1000)) + 1
-        kept = [old for old in self.cutoffs if points.get(old.mount) != old.point or login not in ("", old.login)]
-        new = [Cutoff(point, number, tuple(spared), mount=mount, login=login) for mount, point in points.items()]
+        kept = [
+            old
+            for old in self.cutoffs
+            if points.get(old.mount) != old.point or login not in ("", old.login) or role not in ("", old.role)
+        ]
+        new = [
+            Cutoff(point, number, tuple(spared), mount=mount, login=login, role=role) for mount, point in points.items()
+        ]
         return Generation(tuple(new if points == ALL_MOUNTS else kept + new))
 
     def cleaned_up(self) -> Generation:

@@ -46,7 +46,7 @@ def own_lease_parent(token: TokenEntry, generation: int = 0) -> TokenEntry:
         path=ROOT_PATH,  # it has no lease, so it escapes revocation by prefix, as batch tokens do
         creation_time=token.creation_time,
         display_name="batch-token",
-        meta={"path": token.path},
+        meta={"path": token.path} | {name: value for name, value in token.meta.items() if name == "role_name"},
         entity_id=token.entity_id,
         expire_time=token.expire_time,
         namespace=token.namespace,

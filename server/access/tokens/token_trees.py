@@ -15,7 +15,6 @@ from dataclasses import field
 from time import perf_counter
 from typing import Protocol
 
-from ....common.clock import Clock
 from ....common.errors import Sealed
 from ....common.records import record_class
 from ....framework.concurrency.cooperative_yield import CooperativeYield
@@ -26,12 +25,11 @@ from ....storage.store import MAX_ATTEMPTS, Store, Transaction
 from ....storage.transaction import on_commit
 from ...mounts.layout import ROOT, Namespace
 from ..expiry.lease_index import escape, unescape
-from .entry import ROOT_PATH, TokenEntry
+from .entry import CUTOFFS, ROOT_PATH, TokenEntry
 
-_CUTOFF_TOLERANCE_SECONDS = 5.0
 FRONTIER_PREFIX = f"{ROOT.prefix}sys/token/ending/"
 DISABLED_MOUNTS_PREFIX = f"{ROOT.prefix}sys/token/disabled/"
-"""``<namespace id>.<mount point>`` here has the time until which the mount has issued tokens, in milliseconds since the
+"""``<namespace id>.<mount point>`` here has the mount's *cutoff*: the time of the revocation in milliseconds since the
 epoch."""
 _MAX_DESCENDANTS_PER_TXN = 64  # maximum number of descendants that are deleted in one transaction
 # stored values for a frontier token whose children become orphans, or whose tree has expired; otherwise it is empty
@@ -235,19 +233,14 @@ class TokenTrees:
             tree.done.set()
 
 
-def was_issued_before(issue_time: float, cutoff_ms: int, now: float) -> bool:
-    """Return whether something was issued before a revocation, possibly by a clock that has since been set back."""
-    return int(issue_time * 1000) <= cutoff_ms or issue_time > max(cutoff_ms / 1000, now) + _CUTOFF_TOLERANCE_SECONDS
-
-
 class DisabledMounts:
     """The disabled auth mounts and revoked prefixes, in all namespaces, whose tokens have not been deleted yet.
 
-    Those tokens are rejected immediately, and deleted in the background if there are many.
+    Those tokens are rejected immediately, and deleted in the background if there are many. A token that is issued
+    meanwhile records the cutoff. Its creation time would not show that it is the later one if the clock has been set.
     """
 
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
+    def __init__(self) -> None:
         self._cutoffs_ms: dict[str, dict[str, int]] = {}  # milliseconds, by id of the namespace and by mount point
 
     def __bool__(self) -> bool:
@@ -286,25 +279,21 @@ class DisabledMounts:
 
     def covers(self, token: TokenEntry) -> bool:
         """Return whether a disabled mount issued the token. For batch tokens, see ``mount_generations``."""
-        if token.type == "batch" or (cutoff_ms := self._cutoff_ms(token)) < 0:
-            return False
-        return was_issued_before(token.creation_time, cutoff_ms, self._clock.time())
+        return token.type != "batch" and not self._cutoffs_for(token).issubset(token.extensions.get(CUTOFFS, ()))
 
-    def adjust_creation_time(self, token: TokenEntry) -> TokenEntry:
-        """Move a new token's creation time past the cutoff of a former mount at its path, in case the clock was set
-        back.
-        """
-        last = self._cutoff_ms(token)
-        return token._replace(creation_time=(last + 1.5) / 1000) if int(token.creation_time * 1000) <= last else token
+    def is_pending(self, namespace: Namespace, point: str) -> bool:
+        return point in self._cutoffs_ms.get(namespace.id, {})
 
-    def _cutoff_ms(self, token: TokenEntry) -> int:
-        """Return the latest cutoff in milliseconds of the disabled mounts for the token's path, or -1 if there is
-        none.
-        """
+    def with_cutoffs(self, token: TokenEntry) -> TokenEntry:
+        """Record in a new token that it is later than the pending cutoffs for its path."""
+        cutoffs = sorted(self._cutoffs_for(token))
+        return token._replace(extensions={**token.extensions, CUTOFFS: cutoffs}) if cutoffs else token
+
+    def _cutoffs_for(self, token: TokenEntry) -> set[int]:
         points = self._cutoffs_ms.get(token.namespace or ROOT.id, {})
         # A revoked prefix is recorded like a mount. It matches the folder of the token's lease, if there is a lease.
         folder = "" if token.path == ROOT_PATH else f"{token.path}/"
-        return max((until for point, until in points.items() if folder.startswith(point)), default=-1)
+        return {until for point, until in points.items() if folder.startswith(point)}
 
     @staticmethod
     def _key(namespace: Namespace, point: str) -> str:

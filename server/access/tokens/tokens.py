@@ -110,7 +110,7 @@ class TokenStore:
         self.by_entity = EntityIndex(barrier.health)
         self.generations = TokenGenerations()
         self.trees = TokenTrees(self)
-        self.disabled = DisabledMounts(clock)
+        self.disabled = DisabledMounts()
         self._closed: type[Unavailable] | None = None
 
     def close(self, reason: type[Unavailable]) -> None:
@@ -331,7 +331,7 @@ class TokenStore:
             raise InvalidRequest("cannot create a token with a duplicate ID")
         entry = TokenEntry(self._accessors.from_key(key), *entry[1:-1], key)
         if self.disabled:
-            entry = self.disabled.adjust_creation_time(entry)
+            entry = self.disabled.with_cutoffs(entry)
         self._add(view, entry, prefix)
         self._creations.observe(perf_counter() - began)
         if "root" in entry.policies:

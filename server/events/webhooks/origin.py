@@ -27,7 +27,10 @@ _ACCOUNT_NAME_KEYS = {"userpass": "username", "approle": "role_name"}  # in a to
 
 
 async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhook) -> Webhook:
-    caller, (login, alias_id) = req.caller, await _caller_login(tenant, req)
+    caller, first = req.caller, await _first_ancestor(tenant, req)
+    login, alias_id = await _login_of(tenant, req, first)
+    # A child token can have other policies than its login, through sudo or a token role.
+    has_own_policies = first.namespace != caller.namespace or not set(caller.policies) <= {"default", *first.policies}
     webhook = replace(
         webhook,
         home=caller.namespace,
@@ -37,24 +40,27 @@ async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhoo
         login=login,
         alias_id=alias_id,
         alias_metadata=caller.alias_metadata,
+        omitted_policies=caller.omitted_policies,
+        login_home=first.namespace if login and has_own_policies else None,
     )
     # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,
     # or comes later and advances these generations.
     return await _with_current_generations(tenant, root_view(req), webhook)
 
 
-async def _caller_login(tenant: Tenant, req: CoreRequest) -> tuple[tuple[str, ...], str]:
-    """Return ``Webhook.login`` and ``alias_id`` for the caller. Raises PermissionDenied if its origin is gone."""
-    caller, yielder = req.caller, CooperativeYield()
-    token = caller
+async def _first_ancestor(tenant: Tenant, req: CoreRequest) -> TokenEntry:
+    token, yielder = req.caller, CooperativeYield()
     while token.parent:
         if (parent := await tenant.tokens.by_key(root_view(req), token.parent)) is None:  # it is being revoked
             raise PermissionDenied
         token = parent
         await yielder.maybe_yield()
-    is_login = token.path.startswith("auth/") and not token.path.startswith("auth/token/")
-    # A child token can have other policies than its login, through sudo or a token role.
-    if not is_login or token.namespace != caller.namespace or not set(caller.policies) <= {"default", *token.policies}:
+    return token
+
+
+async def _login_of(tenant: Tenant, req: CoreRequest, token: TokenEntry) -> tuple[tuple[str, ...], str]:
+    """Return ``Webhook.login`` and ``alias_id`` for a token. Raises PermissionDenied if its origin is gone."""
+    if not token.path.startswith("auth/") or token.path.startswith("auth/token/"):
         return (), ""
     home = await tenant.token_tenant(token)
     if (match := home.router.match(token.path)) is None:  # a batch token outlives its mount
@@ -92,7 +98,8 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
     if not webhook.login:
         return webhook.policies
     accessor, entity_id, alias_name, *account = webhook.login
-    home = await tenant.token_tenant(webhook.owner())
+    namespace = webhook.home if webhook.login_home is None else webhook.login_home
+    home = await tenant.token_tenant(TokenEntry(namespace=namespace))
     mount = next((each for each in home.router if each.entry.accessor == accessor), None)
     if mount is None:
         return None
@@ -106,7 +113,11 @@ async def current_policies(tenant: Tenant, webhook: Webhook) -> tuple[str, ...] 
         return webhook.policies
     storage = PrefixView(home.store, mount.prefix)
     policies = await mount.engine.account_policies(storage, tuple(account), webhook.policies)
-    return None if policies is None else normalize_policy_names(policies, default="default" in webhook.policies)
+    if policies is None:
+        return None
+    if webhook.login_home is not None:
+        return webhook.policies
+    return normalize_policy_names(policies, default="default" in webhook.policies)
 
 
 async def is_revoked(tenant: Tenant, webhook: Webhook) -> bool:

@@ -18,7 +18,15 @@ from ....framework.settings import Settings
 from ....framework.stored_record import later_field
 from ....framework.toolkit.stored_config import check_url
 from ....framework.wire import PASTED
-from ...access.tokens.entry import ALIAS_METADATA, CREATOR, UNKNOWN_LOGIN, AliasMetadata, TokenEntry, login_key
+from ...access.tokens.entry import (
+    ALIAS_METADATA,
+    CREATOR,
+    OMITTED_POLICIES,
+    UNKNOWN_LOGIN,
+    AliasMetadata,
+    TokenEntry,
+    login_key,
+)
 from ..subscription import EventSelector
 
 _PREFIX: Final = "whsec_"
@@ -34,10 +42,12 @@ class Webhook(Settings):
     receiver gets events that were meant for another. ``home`` (a namespace ID), ``policies``, ``entity_id`` and
     ``creator`` are copied from the owner's token, and limit the events that the webhook gets.
 
-    ``login`` is the login that assigned those policies: the accessor of its mount, its entity ID, the name of its
-    alias, and the result of ``AssignsPolicies.login_account``. It is empty if no login assigned them. ``generations``
-    has the generation of each of the ``entities`` at the time when the owner was set, and ``login_generation`` joins
-    those of the ``logins``. ``alias_id`` identifies the alias after a rename.
+    ``login`` is the login from which the token descends: the accessor of its mount, its entity ID, the name of its
+    alias, and the result of ``AssignsPolicies.login_account``. It is empty if the token came from no login. If a token
+    role or sudo has assigned the policies instead, ``login_home`` is the ID of the login's namespace.
+
+    ``generations`` has the generation of each of the ``entities`` at the time when the owner was set, and
+    ``login_generation`` joins those of the ``logins``. ``alias_id`` identifies the alias after a rename.
     """
 
     url: Annotated[str, Field("URL to which events are posted, such as https://example.com/events.", PASTED)] = ""
@@ -74,6 +84,8 @@ class Webhook(Settings):
     alias_id: str = later_field("", ignorable=True)
     login_generation: str = later_field("", ignorable=True)
     alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
+    omitted_policies: tuple[str, ...] = later_field((), ignorable=True)  # likewise
+    login_home: str | None = later_field(None, ignorable=True)
 
     @property
     def entities(self) -> list[tuple[str, str]]:
@@ -125,7 +137,11 @@ class Webhook(Settings):
             path="sys/events/webhooks",
             namespace=self.home,
             entity_id=self.entity_id,
-            extensions={CREATOR: self.creator, ALIAS_METADATA: self.alias_metadata},
+            extensions={
+                CREATOR: self.creator,
+                ALIAS_METADATA: self.alias_metadata,
+                OMITTED_POLICIES: self.omitted_policies,
+            },
         )
 
     def headers(self, id_: str, time: int, body: bytes) -> dict[str, str]:

@@ -31,6 +31,7 @@ from ...access.tokens.generations import ALL_MOUNTS
 from ...access.tokens.join_tokens import JOIN_TOKEN_PREFIX, revoke_join_tokens
 from ...access.tokens.tokens import TokenStore
 from ...mounts.layout import MACHINE_CERTIFICATES, Namespace
+from ...mounts.mounts import MountEntry
 from ..mfa.changes import remove_factors, remove_passkeys_without_2fa
 from ..mfa.status import TwoFactor
 from ..store.records import Entity
@@ -213,22 +214,27 @@ class CredentialRevoker:
             r = Revocation(self._identity.view(req), entity, None, req, scopes=scopes, is_reported=False)
             await self._apply(Event.OFFBOARDED, r)
 
-    async def revoke_for_deleted_account(self, req: CoreRequest, entities: Sequence[Entity], name: str) -> list[str]:
-        """Revoke what the login ``name`` of the request's auth mount has obtained, except the caller's session.
+    async def revoke_for_account(
+        self, req: CoreRequest, mount: MountEntry, name: str, role: str, *, loses_alias: bool
+    ) -> list[str]:
+        """Revoke the sessions of the login ``name``, except the caller's. ``role`` selects those of one AppRole.
 
-        ``entities`` are those that may have its alias. Return warnings like ``revoke_for_alias``.
+        ``loses_alias`` says that the account behind the login's alias is deleted. Return warnings like
+        ``revoke_for_alias``.
         """
-        view, accessor, damaged = self._identity.view(req), req.mount.entry.accessor, set[str]()
-        former = await self._sessions.former_scopes(view, accessor, name, damaged)
-        current = [self._sessions.login_scope(entity, accessor, name) for entity in entities]
+        view, damaged = self._identity.view(req), set[str]()
+        former = await self._sessions.former_scopes(view, mount.accessor, name, damaged)
+        entities = await self._identity.entities_to_revoke(view, mount, name)
+        current = [self._sessions.login_scope(entity, mount.accessor, name) for entity in entities]
         warnings = [_DAMAGED_LOGINS_WARNING] if damaged else []
         for scope in {scope.entity.id: scope for scope in (*former, *current)}.values():
-            spared = await self._sessions.of_caller(req, [scope])
-            r = Revocation(view, scope.entity, None, req, scopes=[scope], spared=spared, is_reported=False)
-            if scope in current:
+            scopes = [scope._replace(role=role)]
+            spared = await self._sessions.of_caller(req, scopes)
+            r = Revocation(view, scope.entity, None, req, scopes=scopes, spared=spared, is_reported=False)
+            if loses_alias and scope in current:
                 await self._apply(Event.ACCOUNT_DELETED, r)
                 warnings += r.missed.values()
-            else:  # The entity that the login has left keeps everything else.
+            else:  # The entity keeps everything else.
                 await self._revoke_sessions(r)
                 await self._revoke_access_tokens(r)
         return warnings
@@ -299,8 +305,8 @@ class CredentialRevoker:
     async def _revoke_sessions(self, r: Revocation) -> None:
         assert r.req is not None
         if not r.is_reported:
-            for entity, points, login in r.scopes:
-                await self._session_revocations.revoke(root_view(r.req), entity, points, r.spared, login)
+            for entity, points, login, role in r.scopes:
+                await self._session_revocations.revoke(root_view(r.req), entity, points, r.spared, login, role)
                 if r.req.logical_request.parent is None:  # Offboarding decides itself how long it waits.
                     r.req.after_commit.append(partial(self._session_revocations.delete_tokens_now, entity))
             return
@@ -374,7 +380,7 @@ class CredentialRevoker:
         if r.mounts is not None:  # The entity's other logins keep their webhooks.
             logins = [login_key(a.mount_accessor, a.name) for a in r.entity.aliases if r.covers(a.mount_accessor)]
             owners = {f"{id_}/{key}" for id_ in owners for key in (*logins, UNKNOWN_LOGIN)}
-        for entity, _, login in r.scopes[1:]:  # see ``Webhook.logins``
+        for entity, _, login, _ in r.scopes[1:]:  # see ``Webhook.logins``
             owners |= {f"{id_}/{key}" for id_ in (entity.id, *entity.merged) for key in (login, UNKNOWN_LOGIN)}
         for owner in owners:
             self._identity.webhook_generations.advance(r.view, owner)

@@ -75,21 +75,31 @@ def issuance_of(mount: Mount) -> MachineIssuance:
     return cast("MachineIssuance", mount.engine)
 
 
+def holders_in(namespace: Namespace) -> Folder[CertificateHolder]:
+    return Folder(namespace.prefix + MACHINE_CERTIFICATES, CertificateHolder)
+
+
+async def stored_holders(
+    view: ReadView, stored: Folder[CertificateHolder], entity_id: str = ""
+) -> AsyncIterator[tuple[str, CertificateHolder]]:
+    yielder = CooperativeYield()
+    for folder in [f"{entity_id}/"] if entity_id else await view.list(stored.path):
+        for alias_id in await view.list(stored.path + folder):
+            await yielder.maybe_yield()
+            if holder := await stored.get(view, folder + alias_id):
+                yield folder + alias_id, holder
+
+
 class MachineCertificates:
     """The records of one namespace. Views cover the whole store. Nothing here checks the caller's permissions."""
 
     def __init__(self, namespace: Namespace, router: Router, clock: Clock) -> None:
-        self.stored = Folder(namespace.prefix + MACHINE_CERTIFICATES, CertificateHolder)
+        self.stored = holders_in(namespace)
         self._router, self._clock = router, clock
 
-    async def holders(self, view: ReadView, entity_id: str = "") -> AsyncIterator[tuple[str, CertificateHolder]]:
+    def holders(self, view: ReadView, entity_id: str = "") -> AsyncIterator[tuple[str, CertificateHolder]]:
         """Yield the records with their keys: those of one entity, or else all."""
-        yielder = CooperativeYield()
-        for folder in [f"{entity_id}/"] if entity_id else await view.list(self.stored.path):
-            for alias_id in await view.list(self.stored.path + folder):
-                await yielder.maybe_yield()
-                if holder := await self.stored.get(view, folder + alias_id):
-                    yield folder + alias_id, holder
+        return stored_holders(view, self.stored, entity_id)
 
     def mount(self, uuid: str) -> Mount | None:
         """Return a PKI mount wherever it has moved, or None if it is disabled."""

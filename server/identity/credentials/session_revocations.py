@@ -48,13 +48,13 @@ class SessionRevocations:
         self._expiry.register(CLEANUP_KIND, job=self._clean_up)
 
     async def revoke(
-        self, view: View, entity: Entity, points: Mapping[str, str], spared: Collection[str], login: str
+        self, view: View, entity: Entity, points: Mapping[str, str], spared: Collection[str], login: str, role: str
     ) -> None:
         """Revoke the entity's sessions that a ``Cutoff`` for each of ``points`` (by accessor) covers."""
         for entity_id in (entity.id, *entity.merged):  # tokens keep the ID that their entity had before a merge
             try:
                 old = await self._generation(view, entity_id)
-                new = old.next(self._clock.time(), points, spared, login)
+                new = old.next(self._clock.time(), points, spared, login, role)
             except DamagedEntry:  # It denies all of the entity's sessions, and may have revoked any of them.
                 old, new = FIRST, FIRST.next(await self._time_after_tokens(entity_id))
             self._put(view, entity_id, new)

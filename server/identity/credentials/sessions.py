@@ -20,6 +20,7 @@ from ....common.clock import Clock
 from ....common.errors import DamagedEntry, InvalidRequest, PermissionDenied
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....framework.storage import ReadView
+from ....framework.toolkit.intact_reads import IntactView
 from ....storage.store import Store
 from ...access.leases.leases import Leases
 from ...access.requests.privileged import root_view, with_root_view
@@ -31,8 +32,8 @@ from ...access.tokens.lease_parents import is_lease_parent, login_path, needs_le
 from ...access.tokens.tokens import TokenStore
 from ...mounts.layout import Namespace
 from ...mounts.mounts import Router
-from ..accounts import Accounts
 from ..base import AliasFormatter
+from ..store.former_logins import Record
 from ..store.records import Entity
 from ..store.store import IdentityStore
 from .session_revocations import SessionRevocations
@@ -44,17 +45,19 @@ REVOKE_PATH: Final = "auth/token/revoke-accessor"
 
 
 class Scope(NamedTuple):
-    """The sessions of an entity from the auth mounts at ``points`` (by accessor), and from ``login`` if that is set."""
+    """The sessions of an entity from the auth mounts at ``points`` (by accessor). The others are as in ``Cutoff``."""
 
     entity: Entity
     points: Mapping[str, str]
     login: str = ""
+    role: str = ""
 
     def has(self, token: TokenEntry) -> bool:
         return login_path(token).startswith(tuple(self.points.values())) and self.has_user_of(token)
 
     def has_user_of(self, token: TokenEntry) -> bool:
-        return token.entity_id in _ids(self.entity) and token.may_be_from(min(self.points, default=""), self.login)
+        is_from_login = token.may_be_from(min(self.points, default=""), self.login) and token.may_be_of_role(self.role)
+        return token.entity_id in _ids(self.entity) and is_from_login
 
 
 @dataclass
@@ -65,7 +68,6 @@ class Sessions:
     _tokens: TokenStore
     _leases: Leases
     _identity: IdentityStore
-    _accounts: Accounts
     _session_revocations: SessionRevocations
     _clock: Clock
 
@@ -76,10 +78,15 @@ class Sessions:
 
         The keys of damaged records are added to ``damaged``. The scopes of former logins may then be incomplete.
         """
-        view, former = self._identity.view(req), list[Scope]()
-        for login in await self._accounts.logins(req, entity, damaged=damaged):
-            if mounts is None or login.accessor in mounts:
-                former += await self.former_scopes(view, login.accessor, login.name, damaged)
+        view, former_logins = IntactView(self._identity.view(req)), self._identity.former_logins
+        records = list[Record]()
+        for alias in entity.aliases:
+            records += await self._records_named(self._identity.view(req), alias.mount_accessor, alias.name)
+        for id_ in (*_ids(entity), *(alias.id for alias in entity.aliases)):
+            records += await former_logins.owned_by(view, id_)
+        damaged |= view.skipped
+        selected = [record for record in records if mounts is None or record[2] in mounts]
+        former = await self._scopes_of(self._identity.view(req), selected, damaged)
         own = Scope(entity, ALL_MOUNTS if mounts is None else self._mount_points(mounts))
         return [own, *(scope for scope in former if scope.entity.id != entity.id)]
 
@@ -88,21 +95,25 @@ class Sessions:
 
     async def former_scopes(self, view: ReadView, accessor: str, alias_name: str, damaged: set[str]) -> list[Scope]:
         """Return the scopes of the sessions that a login has left with the entities that it has belonged to."""
-        identity, login, points = self._identity, login_key(accessor, alias_name), self._mount_points([accessor])
-        if points[accessor] == "auth/token/":  # Its tokens come from no login, and look like all child tokens.
-            return []
-        former = await identity.former_logins.named(
-            view, accessor, alias_name, AliasFormatter(self._router).entry(accessor)
-        )
-        resolved = list[Entity | None]()
-        for _, entity_id, _, _ in former:
+        return await self._scopes_of(view, await self._records_named(view, accessor, alias_name), damaged)
+
+    async def _records_named(self, view: ReadView, accessor: str, alias_name: str) -> list[Record]:
+        mount = AliasFormatter(self._router).entry(accessor)
+        return await self._identity.former_logins.named(view, accessor, alias_name, mount)
+
+    async def _scopes_of(self, view: ReadView, records: Iterable[Record], damaged: set[str]) -> list[Scope]:
+        scopes = dict[tuple[str, str], Scope]()  # Several records can lead to one entity, for example after a merge.
+        for _, entity_id, accessor, name in records:
             try:
-                resolved.append(await identity.resolve(view, entity_id))
+                entity = await self._identity.resolve(view, entity_id)
             except DamagedEntry as error:
-                resolved.append(Entity.unknown(entity_id))
+                entity = Entity.unknown(entity_id)
                 damaged.add(error.key)
-        entities = {entity.id: entity for entity in resolved if entity}  # some may have been merged
-        return [Scope(entity, points, login) for entity in entities.values()]
+            scope = entity and self.login_scope(entity, accessor, name)
+            # The tokens of the token mount come from no login, and look like all child tokens.
+            if scope and scope.points[accessor] != "auth/token/":
+                scopes[scope.entity.id, scope.login] = scope
+        return list(scopes.values())
 
     async def tokens_of(self, entity: Entity) -> list[TokenEntry]:
         """Return all stored tokens of an entity and of those that were merged into it, even expired ones.
@@ -216,8 +227,8 @@ class Sessions:
             await self._revoke_each(req, sessions)
             is_intact = all(token.entity_id for token in tokens)  # a damaged token has no entity
             return len(sessions), is_intact and not self._tokens.by_entity.may_lack_tokens(self._namespace.prefix)
-        for entity, points, login in scopes:
-            await self._session_revocations.revoke(root_view(req), entity, points, spared, login)
+        for entity, points, login, role in scopes:
+            await self._session_revocations.revoke(root_view(req), entity, points, spared, login, role)
             if is_complete:  # then the response can wait until they no longer appear in listings
                 req.after_commit.append(partial(self._session_revocations.delete_tokens_now, entity))
         return len(sessions), is_complete

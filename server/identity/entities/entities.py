@@ -27,12 +27,16 @@ from ..base import (
 )
 from ..credentials.credentials import CredentialRevoker, Event
 from ..mfa.requirements import Requirements
+from ..store.email_addresses import TAKEN_MESSAGE
 from ..store.records import Entity, display_policies, new_id
 from ..store.store import IdentityStore
 
 _DISABLED_SELF_WARNING: Final = (
     "You have disabled your own entity, and can no longer log in. Another administrator can enable it again. If there "
     'is none, run "caveau setup -new-password" on a server that "caveau setup" installed, or generate a root token.'
+)
+_SHARED_EMAIL_WARNING: Final = (
+    "Another entity has this email address, so applications do not receive it as verified for this one."
 )
 
 
@@ -45,6 +49,9 @@ class EntityParams(Params):
         Field("Policies that apply to the entity's tokens, in addition to the token policies.", names_policy="acl"),
     ] = ()
     disabled: Annotated[bool, Field("If true, the entity's tokens and logins are denied.")] = False
+    unique_email: Annotated[
+        bool, Field("If true, reject a new email in the metadata that another entity has, instead of warning about it.")
+    ] = False
 
 
 class PersonaParams(EntityParams):
@@ -63,7 +70,7 @@ class EntityRoutes(RouteGroup):
     requirements: Requirements
 
     @update("entity", "entity/id/{id}", "entity/name/{name:some}", revokes=True, checks_absence=True)
-    async def write_entity(self, req: CoreRequest, p: EntityParams) -> dict[str, Any] | Response:
+    async def write_entity(self, req: CoreRequest, p: EntityParams) -> Response:
         """Create an entity, or update the one with the given ID or name. Omitted parameters keep their values.
 
         A map or list replaces the old value completely. Names are case-insensitive.
@@ -80,15 +87,19 @@ class EntityRoutes(RouteGroup):
             # Enabling revokes too, so that it never revives a credential.
             warnings = (await self.revoker.revoke(req, Event.DISABLED, entity)).warnings
         await self.requirements.save_entity(req, entity, old)
+        if await self.identity.emails.is_taken(view, entity, old):
+            if p.unique_email:
+                raise InvalidRequest(TAKEN_MESSAGE)
+            warnings.append(_SHARED_EMAIL_WARNING)
         if entity.disabled and req.caller.entity_id in (entity.id, *entity.merged):
             # Vault allows this, so clients may rely on it. Offboarding, which is our own operation, rejects it.
             return Response(status=200, warnings=[_DISABLED_SELF_WARNING, *warnings])
         if old is not None:
             return Response(status=200, warnings=warnings)
-        return {"aliases": None, "id": entity.id, "name": entity.name}
+        return Response({"aliases": None, "id": entity.id, "name": entity.name}, warnings=warnings)
 
     @update("persona", "persona/id/{id}", checks_absence=True)
-    async def write_persona(self, req: CoreRequest, p: PersonaParams) -> dict[str, Any] | Response:
+    async def write_persona(self, req: CoreRequest, p: PersonaParams) -> Response:
         """Create or update an entity. This is the legacy name of the entity endpoint.
 
         As Vault's has neither policies nor disabled, changing these also requires update on the entity endpoint.
@@ -167,6 +178,7 @@ class EntityRoutes(RouteGroup):
         mounts = AliasFormatter(self.router)
         profile = await self.identity.profile_of(req, entity.id)
         direct, inherited = ([group.id for group in groups] for groups in (profile.direct, profile.inherited))
+        suspended = [group.id for group in profile.suspended if group not in profile.groups]
         return {
             "aliases": [mounts.format_alias(alias, entity.id) for alias in entity.aliases],
             "creation_time": rfc3339(entity.creation_time),
@@ -181,4 +193,4 @@ class EntityRoutes(RouteGroup):
             "name": entity.name,
             "namespace_id": req.namespace.id,
             "policies": display_policies(entity),
-        }
+        } | ({"suspended_group_ids": suspended} if suspended else {})

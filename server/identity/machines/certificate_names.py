@@ -40,17 +40,20 @@ def parse_names(texts: Iterable[str]) -> tuple[str, ...]:
 
 
 def forbid_server_names(names: Iterable[str], server_names: ServerNames) -> None:
-    """Raise InvalidRequest if a certificate for one of ``names`` could impersonate the server.
-
-    Of a host, only the first label is compared, because mDNS, search domains and routers give it the same label in many
-    domains, which the server cannot list. A certified name counts only as it is: clients accept no variant of it, and
-    the certificate may also be for other services, or for the bare domain next to a wildcard.
-    """
-    labels = {name.lower().partition(".")[0] for name in ("localhost", *server_names.hosts)}
-    certified = {name.lower().removesuffix(".") for name in server_names.certified}
+    """Raise InvalidRequest if a certificate for one of ``names`` could impersonate the server."""
     for name in names:
-        if name.partition(".")[0] in labels or name in certified or name.endswith(".localhost"):
+        if is_server_name(name, server_names):
             raise InvalidRequest(
                 f"{name} could be a name of this server, so no machine can have it. For a service on the server's "
                 "host, add another name to your DNS, and use that"
             )
+
+
+def is_server_name(name: str, server_names: ServerNames) -> bool:
+    """Of a host, only the first label is compared, because mDNS, search domains and routers give it the same label in
+    many domains, which the server cannot list. A certified name counts only as it is: clients accept no variant of it,
+    and the certificate may also be for other services, or for the bare domain next to a wildcard.
+    """
+    labels = {host.lower().partition(".")[0] for host in ("localhost", *server_names.hosts)}
+    certified = {each.lower().removesuffix(".") for each in server_names.certified}
+    return name.partition(".")[0] in labels or name in certified or name.endswith(".localhost")

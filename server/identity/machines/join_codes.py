@@ -21,12 +21,14 @@ class ServerCa(NamedTuple):
     """The PKI mount that issues the listener's certificate, and its chain in PEM. Both are empty for another CA.
 
     ``port`` is that of the listener, unless it is configured for a proxy. ``own_ca`` says if hosts must require the CA.
+    ``folder`` is where the mount serves that chain.
     """
 
     mount: str = ""
     chain: bytes = b""
     port: str = ""
     own_ca: str = ""
+    folder: str = ""
 
     def for_code(self, address: str, choice: str, headers: Mapping[str, str]) -> ServerCa:
         """Return what a host must expect at ``address``, given the parameter ``ca``. Raises InvalidRequest."""
@@ -53,5 +55,7 @@ class ServerCa(NamedTuple):
 
 
 def encode_join_code(name: str, address: str, namespace: str, ca: ServerCa, wrapping_token: str) -> str:
-    payload = orjson.dumps([name, address, namespace, ca.mount, ca.fingerprint(), wrapping_token, ca.own_ca])
+    payload = orjson.dumps(
+        [name, address, namespace, ca.mount + ca.folder, ca.fingerprint(), wrapping_token, ca.own_ca]
+    )
     return "caveau2_" + urlsafe_b64encode(payload + zlib.crc32(payload).to_bytes(4)).decode().rstrip("=")

@@ -18,6 +18,7 @@ from ..store.records import Entity
 from ..store.store import IdentityStore
 from . import service_accounts
 from .join_codes import ServerCa
+from .service_accounts import marked_account
 
 _AUTH_TYPES: Final = {"approle": "AppRole", "kubernetes": "Kubernetes"}  # Each type is also the default path.
 
@@ -98,11 +99,12 @@ class MachineGroup(RouteGroup):
             role = (await Subrequests(req).send("read", f"{mount.point}role/{name}")).data
         except NotFound:
             raise NotFound(f"no machine named {name[:128]} exists at {mount.point}") from None
+        entities = self.identity.entities
         if mount.entry.type == "approle":
             role_id = (await mount.call_engine(root_view(req), "read", f"role/{name}/role-id")).data["role_id"]
-        elif not (role_id := service_accounts.account_of(role)):
+        elif not (role_id := await marked_account(root_view(req), entities, mount.entry.accessor, name, role)):
             raise NotFound(f"the role {name} at {mount.point} is not a machine")
-        entity = await self.identity.entities.by_alias(root_view(req), mount.entry.accessor, role_id, mount.entry)
+        entity = await entities.by_alias(root_view(req), mount.entry.accessor, role_id, mount.entry)
         return Machine(mount, name, role, role_id, entity)
 
 

@@ -5,15 +5,17 @@ Every read is a subrequest, so a warning names only what the caller may see.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from typing import Any, Final
 
 from ....common.errors import NotFound, PermissionDenied, StorageDamaged
 from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.toolkit.intact_reads import IntactView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...mounts.mounts import Mount, Router
+from ..store.store import IdentityStore
 from . import service_accounts
 from .lookup import Machine
 
@@ -21,18 +23,19 @@ _MAX_EXAMINED_ROLES: Final = 500
 _UNREADABLE: Final = NotFound, PermissionDenied, StorageDamaged  # One such role must not hide the others.
 
 
-async def namesake_warnings(req: CoreRequest, machine: Machine, mounts: Iterable[Mount]) -> list[str]:
+async def namesake_warnings(
+    machine: Machine, mounts: Iterable[Mount], find: Callable[[Mount, str], Awaitable[Machine]]
+) -> list[str]:
     """A machine with the same name on another auth method may be unrelated, so a removal only names it."""
     warnings = []
     for mount in mounts:
         with suppress(*_UNREADABLE):
             if mount.point != machine.mount.point:
-                role = (await Subrequests(req).send("read", f"{mount.point}role/{machine.name}")).data
-                if mount.entry.type == "approle" or service_accounts.account_of(role):
-                    warnings.append(
-                        f"Another machine with this name, at {mount.point}, keeps its access. To remove it too, run: "
-                        f"caveau machine remove {machine.name} -mount={mount.entry.path[:-1]}"
-                    )
+                await find(mount, machine.name)
+                warnings.append(
+                    f"Another machine with this name, at {mount.point}, keeps its access. To remove it too, run: "
+                    f"caveau machine remove {machine.name} -mount={mount.entry.path[:-1]}"
+                )
     return warnings
 
 
@@ -48,13 +51,16 @@ async def other_audience_warnings(req: CoreRequest, machine: Machine) -> list[st
     ]
 
 
-async def shared_secret_warnings(req: CoreRequest, machine: Machine, router: Router) -> list[str]:
+async def shared_secret_warnings(
+    req: CoreRequest, machine: Machine, router: Router, identity: IdentityStore
+) -> list[str]:
     """Without unique names, two machines share an ExternalSecret, which logs in as the one that was applied last."""
     if not machine.service_account:
         return []
     own, names = await _name_prefixes(req, machine.mount, machine.service_account, router), []
     async for name, role in _other_roles(req, machine):
-        account = service_accounts.account_of(role)
+        view, accessor = IntactView(identity.view(req)), machine.mount.entry.accessor
+        account = await service_accounts.marked_account(view, identity.entities, accessor, name, role)
         if account.partition("/")[0] == machine.service_account.partition("/")[0]:
             other = await _name_prefixes(req, machine.mount, account, router)
             if any(prefix.startswith(own) for prefix in other) or any(prefix.startswith(other) for prefix in own):

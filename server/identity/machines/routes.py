@@ -34,6 +34,7 @@ from ...access.tokens.tokens import TokenEntry, TokenStore
 from ...config.public_address import parse_url
 from ...mounts.mounts import Mount
 from ..credentials.credentials import MACHINE_NOTICE, CredentialRevoker, Event
+from ..credentials.deleted_accounts import DeletedAccounts
 from ..credentials.issued_join_codes import IssuedJoinCodes
 from ..credentials.machine_certificates import MachineCertificates, holder_key
 from ..credentials.sessions import REVOKE_PATH, Scope, Sessions
@@ -108,6 +109,7 @@ class MachineRoutes(MachineGroup):
     tokens: TokenStore
     sessions: Sessions
     revoker: CredentialRevoker
+    deleted_accounts: DeletedAccounts
     offboarding: Offboarding
     wrapping: Wrapping
     machine_certificates: MachineCertificates
@@ -153,7 +155,7 @@ class MachineRoutes(MachineGroup):
         fields = {"name": entity_name, **({"policies": list(p.policies)} if p.policies else {})}
         entity_id = (await subrequests.send("update", "identity/entity", fields)).data["id"]
         alias = {"name": machine.role_id, "mount_accessor": mount.entry.accessor, "canonical_id": entity_id}
-        marker = {"custom_metadata": service_accounts.UNIQUE_NAMES} if p.service_account else {}
+        marker = {"custom_metadata": service_accounts.marker(p.name)} if p.service_account else {}
         await subrequests.send("update", "identity/entity-alias", alias | marker)
         warnings = await _set_certificate_names(req, machine, p, {})
         if p.grants:
@@ -241,6 +243,10 @@ class MachineRoutes(MachineGroup):
         if p.revoke:
             await _destroy_secret_ids(req, machine)
             revoked = await self._revoke(req, machine, includes_current=True)
+            for role_id in await self.deleted_accounts.former_role_ids(req, machine.mount, machine.name, warnings):
+                if role_id != machine.role_id:  # Its alias may be gone, or have the metadata of another role.
+                    entry, revoke = machine.mount.entry, self.revoker.revoke_for_account
+                    warnings += await revoke(req, entry, role_id, machine.name, loses_alias=False)
             view, stored = self.identity.view(req), self.machine_reports.stored
             if machine.entity and (report := await stored.get(IntactView(view), machine.alias_id)):
                 stored.put(view, machine.alias_id, replace(report, hosts={}))  # A stolen host may have filled it.
@@ -269,8 +275,8 @@ class MachineRoutes(MachineGroup):
         response.data |= {"name": machine.name, "not_revoked": [], "revoked_leases": 0}
         warnings = list(deleted.warnings)
         with advice(warnings, "what this machine has shared with others"):
-            warnings += await namesake_warnings(req, machine, self._mounts())
-            warnings += await shared_secret_warnings(req, machine, self.router)
+            warnings += await namesake_warnings(machine, self._mounts(), partial(self._find, req))
+            warnings += await shared_secret_warnings(req, machine, self.router, self.identity)
         response.warnings = [*warnings, *response.warnings]
         if entity is None:
             return response
@@ -375,7 +381,9 @@ class MachineRoutes(MachineGroup):
         role_id = (await subrequests.send("read", f"{machine.role_path}/role-id")).data
         secret_id = await subrequests.send("update", path, {"metadata": f'{{"{JOIN_CODE_METADATA_KEY}": "true"}}'})
         credential = Response(secret_id.data | role_id | {"mount": machine.mount.entry.path})
-        wrapped = existing((await self.wrapping.wrap(root_view(req), credential, path, p.ttl, req.id)).wrap_info)
+        wrapped = existing(
+            (await self.wrapping.wrap(root_view(req), credential, path, p.ttl, req.id, is_join_code=True)).wrap_info
+        )
         token, _ = await self.wrapping.look_up(root_view(req), wrapped.token)
         for entity_id, namespace_id in ((req.caller.entity_id, req.caller.namespace), *req.caller.creators):
             if entity_id:

@@ -11,6 +11,9 @@ from typing import Any, Final, NamedTuple
 
 from ....common.errors import InvalidRequest
 from ....common.formats.globs import matches
+from ....framework.storage import ReadView
+from ..store.directory import Directory
+from ..store.records import BY_COMMAND, Entity
 
 _AUDIENCE: Final = "caveau"  # so that no token that a pod sends to another service can log in
 _ACCOUNT_PATTERN: Final = re.compile(r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?/[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")
@@ -18,6 +21,7 @@ _CERTIFICATE_PATTERN: Final = re.compile(r"-----BEGIN CERTIFICATE-----[\sA-Za-z0
 _MAX_NAME_LENGTH: Final = 253
 UNIQUE_NAMES: Final = {"kubernetes_object_names": "unique"}
 """The custom metadata of a new machine's alias. Without it, pods may rely on the short names of its Secrets."""
+_ROLE_KEY: Final = "kubernetes_role"  # in the same metadata
 
 
 class KvSecret(NamedTuple):
@@ -41,9 +45,36 @@ def role_settings(account: str) -> dict[str, Any]:
     }
 
 
+def marker(role_name: str) -> dict[str, str]:
+    """Return the custom metadata of a new machine's alias."""
+    return UNIQUE_NAMES | {_ROLE_KEY: role_name}
+
+
+async def marked_account(
+    view: ReadView, entities: Directory[Entity], accessor: str, role_name: str, role: Mapping[str, Any]
+) -> str:
+    """Return the service account of the machine that has this role, whatever its settings are by now, or "".
+
+    The alias of a machine from a release up to 0.11.0 does not name its role, but its entity does.
+    """
+    entity_name = f"machine-{role_name}"
+    by_account = await entities.by_alias(view, accessor, _bound_account(role))
+    for entity in filter(None, (by_account, await entities.by_name(view, entity_name))):
+        alias = entity.alias_on(accessor)
+        if alias and (alias.creator == BY_COMMAND or has_unique_names(alias.custom_metadata)):
+            marked = alias.custom_metadata.get(_ROLE_KEY)
+            if marked == role_name or (marked is None and entity.name == entity_name):
+                return alias.name
+    return account_of(role)
+
+
+def _bound_account(role: Mapping[str, Any]) -> str:
+    return "/".join([*(role["bound_service_account_namespaces"] or ()), *role["bound_service_account_names"]])
+
+
 def account_of(role: Mapping[str, Any]) -> str:
     """Return the service account of a role from ``role_settings``, and "" for any other role."""
-    account = "/".join([*(role["bound_service_account_namespaces"] or ()), *role["bound_service_account_names"]])
+    account = _bound_account(role)
     is_machine = (role["alias_name_source"], role.get("audience")) == ("serviceaccount_name", _AUDIENCE)
     is_single = _ACCOUNT_PATTERN.fullmatch(account) and not role["bound_service_account_namespace_selector"]
     # A machine's entity has its policies. A handwritten role may match otherwise, and "machine remove" would delete it.

@@ -115,6 +115,13 @@ class MfaEnforcer:
                     required.append(optional)
         return required
 
+    async def is_mandatory(self, namespace: Namespace, entry: MountEntry | None, profile: Profile) -> bool:
+        """Return whether a login through this mount needs MFA, whether or not the user has turned it on."""
+        enforcer = self
+        if namespace.id not in self._loaded:  # Only the active node can keep its cache current.
+            await (enforcer := MfaEnforcer(self._tree, self._store)).load(namespace)
+        return any(not rule.with_key_only for rule in enforcer.enforcements_for(namespace, entry, profile))
+
     def require_intact(self, namespace: Namespace) -> None:
         """Raise DamagedEntry if an enforcement is damaged, because it may target any login in its namespace."""
         for owner, enforcement in self.enforcements.values():
@@ -131,7 +138,7 @@ class MfaEnforcer:
         entities, groups = set[str](), set[str]()
         if profile is not None:
             entities = {profile.id, *profile.entity.merged}  # merging an entity must not exempt it from MFA
-            groups = {group.id for group in profile.groups}
+            groups = {group.id for group in (*profile.groups, *profile.suspended)}
         return [
             enforcement
             for owner, enforcement in self.enforcements.values()

@@ -122,7 +122,9 @@ class LoginMfa:
             await self._enrollments.close(req, profile, required)
             required = [enforcement for enforcement in required if not enforcement.accepts_passkeys]
             if not required:
-                await self._logins.issue_token(req, response, auth, profile, role, req.logical_request.path)
+                await self._logins.issue_token(
+                    req, response, auth, profile, role, req.logical_request.path, has_mfa=True
+                )
                 return
         pending = PendingLogin(
             new_id(),
@@ -274,7 +276,9 @@ class LoginMfa:
         mount = self._router.get(pending.mount.point)
         if mount is None or mount.entry.uuid != pending.mount.entry.uuid:
             raise PermissionDenied
-        proofs, passkey = await self._verify_enforcements(with_root_view(req, self._store), pending, credentials)
+        proofs, passkey, has_mfa = await self._verify_enforcements(
+            with_root_view(req, self._store), pending, credentials
+        )
 
         async def complete(txn: Transaction) -> Response:
             # The user may have taken a minute to confirm the login. Disabling or moving a mount revokes its tokens.
@@ -296,7 +300,9 @@ class LoginMfa:
                 raise PermissionDenied
             await self._quota_enforcer.enforce_lease_quota(login_req)
             issued = Response(warnings=response.warnings)
-            await self._logins.issue_token(login_req, issued, pending.auth, profile, pending.role, pending.path)
+            await self._logins.issue_token(
+                login_req, issued, pending.auth, profile, pending.role, pending.path, has_mfa=has_mfa
+            )
             if request.wrap_ttl and has_content(issued):
                 return await self._wrapping.wrap(txn, issued, request.path, request.wrap_ttl, request.id)
             return issued
@@ -308,8 +314,9 @@ class LoginMfa:
 
     async def _verify_enforcements(
         self, req: CoreRequest, pending: PendingLogin, credentials: Credentials
-    ) -> tuple[dict[str, Proof], Passkey | None]:
-        """Verify the credentials against all required enforcements, and return the codes and passkey to mark as used.
+    ) -> tuple[dict[str, Proof], Passkey | None, bool]:
+        """Verify the credentials against all required enforcements. Return the codes and passkey to mark as used, and
+        whether the login has proved a second factor, which it need not if the enforcements are gone by now.
 
         Raises MfaFailed if an enforcement is not satisfied. ``req`` must read outside any transaction.
         """
@@ -321,7 +328,8 @@ class LoginMfa:
             enrollable = await self._two_factor.enrollable_at_login(req, pending.mount, profile)
             verifier.enrolling = {id_: secret for id_, secret in pending.enrolling.items() if id_ in enrollable}
         passkey = await self._verify_passkey(req, pending.id, profile, credentials)
-        for enforcement in await self._mfa.required_enforcements(self._store, req.namespace, pending.mount, profile):
+        required = await self._mfa.required_enforcements(self._store, req.namespace, pending.mount, profile)
+        for enforcement in required:
             if enforcement.accepts_passkeys and (passkey is not None or pending.passkey_verified):
                 continue
             if enforcement.mfa_method_ids == (PASSKEY_METHOD_ID,):
@@ -337,7 +345,7 @@ class LoginMfa:
                     failures.append(str(error))
             else:
                 raise MfaFailed(_failure_message(enforcement, failures, missing))
-        return verifier.proofs, passkey
+        return verifier.proofs, passkey, bool(required) or pending.passkey_verified
 
     async def _is_revoked(self, view: ReadView, pending: PendingLogin) -> bool:
         """Return whether the entity of a pending login was deleted or merged, or its pending logins were revoked."""

@@ -64,7 +64,7 @@ def as_new_user(profile: Profile, alias: Alias) -> Profile:
         for group in profile.direct
         if group.type == EXTERNAL and group.alias is not None and group.alias.mount_accessor == alias.mount_accessor
     ]
-    return regrouped(profile, Entity(new_id(), new_id(), 0, 0, aliases=(bare,)), joined)
+    return regrouped(replace(profile, suspended=()), Entity(new_id(), new_id(), 0, 0, aliases=(bare,)), joined)
 
 
 def merged(profiles: Sequence[Profile], dropped_aliases: Collection[str]) -> Profile:
@@ -74,7 +74,8 @@ def merged(profiles: Sequence[Profile], dropped_aliases: Collection[str]) -> Pro
     former_ids = (*target.merged, *(id_ for source in sources for id_ in (source.id, *source.merged)))
     groups = {group.id: group for profile in profiles for group in profile.groups}
     direct = (group.id for profile in profiles for group in profile.direct)
-    return Profile.of(replace(target, aliases=aliases, merged=former_ids), groups, direct)
+    suspended = (group for profile in profiles for group in profile.suspended)
+    return Profile.of(replace(target, aliases=aliases, merged=former_ids), groups, direct, suspended)
 
 
 def regrouped(
@@ -86,7 +87,7 @@ def regrouped(
     for id_ in kept:  # grows during the loop
         parents = groups.keys() & groups[id_].parents
         kept += [parent for parent in parents if parent not in kept and (id_, parent) not in cut]
-    return Profile.of(entity, {id_: groups[id_] for id_ in kept}, direct)
+    return Profile.of(entity, {id_: groups[id_] for id_ in kept}, direct, profile.suspended)
 
 
 def _usable(keys: Mapping[str, Secret]) -> set[str]:

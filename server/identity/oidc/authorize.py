@@ -19,7 +19,8 @@ from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Response, read, update
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
-from ...access.tokens.entry import TokenEntry, random_id
+from ...access.tokens.entry import MFA, TokenEntry, random_id
+from ..store.browsers import CODE_PREFIX_PATTERN, code_prefix
 from ..store.records import Profile
 from . import signing
 from .base import OAuthError
@@ -68,7 +69,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         raw_code, headers = random_id(_CODE_LENGTH), dict[str, str]()
         if client.protected_address:
             browser_id, headers = await self.tokens.claim_browser(req)
-            code = replace(code, browser_id=browser_id)
+            raw_code, code = code_prefix(browser_id) + raw_code, replace(code, browser_id=browser_id)
         self.store_code(req, raw_code, code)
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True, headers=headers)
 
@@ -141,6 +142,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         if client.protected_address and not req.caller.is_direct_login:  # the cookie would outlast the token
             raise _GateDenial("access_denied", f"{client.protected_address} needs a service token from a login")
+        if await self.tokens.lacks_mfa(req, login, identity):
+            raise OAuthError("login_required", "a second factor has become required since this login: log in again")
         self._check_challenge(client, p)
         has_auth_time = required.needs_auth_time or "max_age" in p.given or client.uses_extensions
         return Code(
@@ -157,6 +160,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             session=req.caller.key if client.uses_extensions and req.caller.is_direct_login else "",
             client_instance=client.instance,
             source=await self.tokens.source_token(req, identity.id),
+            has_mfa=MFA in login.extensions,
             is_delegated=not req.caller.is_direct_login,
         )
 
@@ -249,4 +253,5 @@ def _request_identity(p: AuthorizeParams) -> tuple[str, ...]:
 
 def code_name(raw_code: str) -> str:
     """Return the storage name of an authorization code. It is a hash, because storage keys are not encrypted."""
-    return hashlib.sha256(raw_code.encode("utf-8", "surrogatepass")).hexdigest()
+    prefix = match[0] if (match := CODE_PREFIX_PATTERN.match(raw_code)) else ""
+    return prefix + hashlib.sha256(raw_code.encode("utf-8", "surrogatepass")).hexdigest()

@@ -18,7 +18,7 @@ from urllib.parse import parse_qsl, quote, urlencode
 
 from ....common.errors import CaveauError, NotFound, PermissionDenied, Unavailable
 from ....common.formats.cookies import HostCookie
-from ....framework import Field, NoParams, Params, Response, read, update
+from ....framework import Field, Params, Response, read, update
 from ....framework.formats.base64text import encode_urlsafe
 from ....framework.trials import is_loopback
 from ...access.requests.request import CoreRequest
@@ -48,32 +48,42 @@ class GateParams(Params):
     name: Annotated[str, Field("Name of the protected application's client.")]
 
 
+class BrowserLogoutParams(Params):
+    keep_own: Annotated[bool, Field("Keep the logins if they are those of the user whose token the request has.")] = (
+        False
+    )
+
+
 class GateRoutes(TokenRoutes):
     @read("oidc/gate/{name}", auth=False, hidden=True, not_in_vault=True)
     async def check_gate(self, req: CoreRequest, p: GateParams) -> Response:
         """Decide whether a reverse proxy may admit a visitor. This is served only as /gate/NAME."""
         client, provider = await self._application(req, p.name)
-        headers = req.logical_request.headers
         if problem := _proxy_problem(req, client):
             return _page(403, problem)
-        uri = headers["x-forwarded-uri"]
-        if uri.partition("?")[0] == _LOGOUT_PATH:
-            return _redirect(self._provider_page(req, provider, "logout"))
         user = await self._logged_in_user(req, client)
         if user is None:
             return self._begin_login(req, client, provider) if _is_navigation(req) else _page(401, "Log in first.")
         await self._check_assignment(req, client, user)
-        return Response(status=200, bare=True, headers=_identity_headers(user))
+        has_email = await self.identity.emails.is_first_holder(self.identity.area.committed, user.entity)
+        return Response(status=200, bare=True, headers=_identity_headers(user, has_email=has_email))
 
     @update("oidc/gate/{name}", auth=False, hidden=True, not_in_vault=True)
     async def finish_gate_login(self, req: CoreRequest, p: GateParams) -> Response:
-        """Exchange an authorization code for the cookie of a protected application. This is served only as
-        /gate/NAME."""
-        client, _ = await self._application(req, p.name)
+        """Exchange an authorization code for the cookie of a protected application, or revoke that cookie. This is
+        served only as /gate/NAME."""
+        client, provider = await self._application(req, p.name)
         headers = req.logical_request.headers
         if problem := _proxy_problem(req, client):
             return _page(403, problem)
-        query = dict(parse_qsl(headers["x-forwarded-uri"].partition("?")[2]))
+        path, _, query_text = headers["x-forwarded-uri"].partition("?")
+        if path == _LOGOUT_PATH:
+            # The logout page finds the browser's logins by a cookie, which it lacks if the server has another name now.
+            grants, view = self.identity.refresh_grants, self.identity.view(req)
+            if (login := _login_in_cookie(req)) and await grants.get(view, *login):
+                grants.delete(view, *login)
+            return _redirect(self._provider_page(req, provider, "logout"))
+        query = dict(parse_qsl(query_text))
         if "error" in query:  # Anyone can write this URL, so the page does not show its text.
             return _page(403, "Your account may not use this application.", can_log_out=True)
         verifier = VERIFIER_COOKIE.read(headers["cookie"])
@@ -87,12 +97,19 @@ class GateRoutes(TokenRoutes):
         await self._check_assignment(req, client, user)
         self.tokens.audit_as(req, user, allowed=True)
         if not (cookie := await self._store_login(req, client, code, user)):
-            return _page(403, "The account with which you logged in no longer exists.", can_log_out=True)
+            return _page(
+                403,
+                "The account with which you logged in no longer exists, or needs a second factor now.",
+                can_log_out=True,
+            )
         return _redirect(return_url, LOGIN_COOKIE.header(cookie))
 
     @update("oidc/browser/logout", auth=False, login_listener=True, not_in_vault=True)
-    async def log_out_browser(self, req: CoreRequest, p: NoParams) -> Response:
+    async def log_out_browser(self, req: CoreRequest, p: BrowserLogoutParams) -> Response:
         """Revoke this browser's logins to protected applications. A cookie identifies the browser."""
+        if p.keep_own and req.token is not None:
+            await self.tokens.log_out_other_user(req, req.token)
+            return Response()
         return Response(headers=await self.tokens.log_out_browser(req))
 
     async def _application(self, req: CoreRequest, name: str) -> tuple[Client, Provider]:
@@ -108,16 +125,15 @@ class GateRoutes(TokenRoutes):
         return client, provider
 
     async def _logged_in_user(self, req: CoreRequest, client: Client) -> Profile | None:
-        match = _LOGIN_PATTERN.fullmatch(LOGIN_COOKIE.read(req.logical_request.headers["cookie"]))
-        if match is None:
+        if (login := _login_in_cookie(req)) is None:
             return None
-        entity_id, secret = match.groups()
+        entity_id, name = login
         grants, view = self.identity.refresh_grants, self.identity.area.committed
-        grant = await grants.get_cached(view, entity_id, _grant_name(secret))
+        grant = await grants.get_cached(view, entity_id, name)
         if grant is None or not client.has_gate_login(grant) or self.clock.time() >= grant.expire_time:
             return None
         user = await self.enabled_profile(entity_id)
-        is_current = user is not None and user.id == entity_id and await self.has_login(req, grant, user)
+        is_current = user is not None and user.id == entity_id and await self.tokens.has_login(req, grant, user)
         return user if is_current else None
 
     async def _check_assignment(self, req: CoreRequest, client: Client, user: Profile) -> None:
@@ -186,17 +202,24 @@ class GateRoutes(TokenRoutes):
             rotation_time=now,
             rotation_key="",
             account=account,
+            has_mfa=code.has_mfa,
             protected_address=client.protected_address,
             browser_id=code.browser_id,
             browser=await self.tokens.browser_name(req, code),
         )
-        if not await self.has_login(req, grant, user):
+        if not await self.tokens.has_login(req, grant, user):
             return ""
         grants, view = self.identity.refresh_grants, self.identity.view(req)
         # The new cookie replaces the browser's previous one.
         await grants.revoke(view, user.id, lambda old: client.has_gate_login(old) and old.browser_id == code.browser_id)
         await grants.add(view, user.id, _grant_name(secret), grant, self.clock.earliest())
         return f"{user.id}.{secret}"
+
+
+def _login_in_cookie(req: CoreRequest) -> tuple[str, str] | None:
+    """Return the entity's ID and the name of the grant that the visitor's cookie claims."""
+    match = _LOGIN_PATTERN.fullmatch(LOGIN_COOKIE.read(req.logical_request.headers["cookie"]))
+    return match and (match[1], _grant_name(match[2]))
 
 
 def _proxy_problem(req: CoreRequest, client: Client) -> str:
@@ -226,13 +249,13 @@ def _return_path(uri: str) -> str:
     return uri if is_usable and not uri.startswith(_RESERVED_PREFIX) else "/"
 
 
-def _identity_headers(user: Profile) -> dict[str, str]:
+def _identity_headers(user: Profile, *, has_email: bool) -> dict[str, str]:
     """Return all four headers, even empty ones. Some proxies keep the visitor's header if the response lacks it."""
     groups = sorted(_header_value(group.name).replace(",", "%2C") for group in user.groups)
     return {
         "Remote-User": _header_value(user.name),
         "Remote-Name": _header_value(user.metadata.get("name") or user.name),
-        "Remote-Email": _header_value(user.metadata.get("email", "")),
+        "Remote-Email": _header_value(user.metadata["email"]) if has_email else "",
         "Remote-Groups": ",".join(groups),
     }
 

@@ -219,6 +219,7 @@ class Code(Settings):
     grant_name: str = later_field("")  # set if the code was exchanged for a refresh token
     source: str = later_field("", ignorable=True)  # see ``session.source_token``
     is_delegated: bool = later_field(False, ignorable=True)  # the user's token is not a direct login
+    has_mfa: bool = later_field(False, ignorable=True)  # as in ``RefreshGrant``
     browser_id: str = later_field("")  # for a protected application; see ``store/browsers.py``
 
 

@@ -76,9 +76,10 @@ class RefreshTokens(OidcEngine):
             rotation_key=random_id(_RANDOM_LENGTH),
             token_hash=_hash(token.secret),
             account=account,
+            has_mfa=code.has_mfa,
             alias_metadata=identity.alias_metadata,
         )
-        if not await self.has_login(req, grant, identity):
+        if not await self.tokens.has_login(req, grant, identity):
             return None
         await self.identity.refresh_grants.add(
             self.identity.view(req), identity.id, token.grant_name, grant, self.clock.earliest()
@@ -135,14 +136,6 @@ class RefreshTokens(OidcEngine):
     def revoke_refresh_token(self, req: CoreRequest, token: RefreshToken) -> None:
         """Revoke the grant of a refresh token, and with it the grant's access tokens."""
         self.identity.refresh_grants.delete(self.identity.view(req), token.entity_id, token.grant_name)
-
-    async def has_login(self, req: CoreRequest, grant: RefreshGrant, identity: Profile) -> bool:
-        """Return whether the user still has the alias of the login, and its auth mount and user or role still exist.
-
-        This also rejects the grants that earlier releases issued for tokens that were not direct logins.
-        """
-        alias = identity.entity.alias(grant.alias_id)
-        return alias is not None and await self.tokens.has_account(req, alias, grant.account)
 
 
 def _hash(secret: str) -> str:

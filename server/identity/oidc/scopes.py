@@ -84,6 +84,10 @@ class ScopeRoutes(OidcEngine):
                 claims |= template.render(scope.template, identity, self.clock.time())
             except InvalidRequest as error:
                 raise OAuthError("invalid_request", str(error)) from None
+        # This includes a template that calls the entity's address verified.
+        if claims.get("email_verified") is True and claims.get("email") == identity.metadata.get("email", False):
+            emails, view = self.identity.emails, self.identity.area.committed
+            claims["email_verified"] = await emails.is_first_holder(view, identity.entity)
         claims.pop("sid", None)
         if claims.get("azp") != client.client_id:
             claims.pop("azp", None)

@@ -11,19 +11,21 @@ from typing import Final, cast
 import orjson
 
 from ....common.clock import Clock
-from ....common.errors import PermissionDenied
+from ....common.errors import NeedsLeader, PermissionDenied
 from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ....storage.prefix import PrefixView
 from ...access.policy import ACL, Decision
 from ...access.requests.privileged import root_view
 from ...access.requests.request import CoreRequest
-from ...access.tokens.entry import ALIAS_METADATA, CREATOR, TokenEntry
+from ...access.tokens.entry import ALIAS_METADATA, CREATOR, MFA, MOUNT, TokenEntry
 from ...access.tokens.tokens import TokenStore
 from ...mounts.mounts import Router
 from ..accounts import login_alias
+from ..mfa.enforcer import MfaEnforcer
 from ..store import browsers
 from ..store.records import Alias, Profile
+from ..store.refresh_grants import RefreshGrant
 from ..store.store import IdentityStore
 from .records import Code
 
@@ -40,6 +42,7 @@ class ProviderTokens:
     _router: Router
     _tokens: TokenStore
     _identity: IdentityStore
+    _mfa: MfaEnforcer
     _acl: Callable[[TokenEntry], Awaitable[ACL]]
     _clock: Clock
 
@@ -57,6 +60,13 @@ class ProviderTokens:
             await yielder.maybe_yield()
         return token
 
+    async def lacks_mfa(self, req: CoreRequest, login: TokenEntry, profile: Profile) -> bool:
+        """Return whether a login had no second factor, although it would need one now."""
+        if MFA in login.extensions or login.path.startswith("auth/token/"):
+            return False
+        match = self._router.match(login.path)  # A batch token outlives the move of its mount.
+        return await self._mfa.is_mandatory(req.namespace, match[0].entry if match else None, profile)
+
     async def alias_and_account(
         self, req: CoreRequest, code: Code, profile: Profile
     ) -> tuple[Alias, tuple[str, ...]] | None:
@@ -73,15 +83,16 @@ class ProviderTokens:
 
         It never leaves the server. A batch token and a token that this request has used up cannot be parents, so their
         own parent and expiry time stand in for them. A batch token from a login has no parent, so the result also
-        records the generation of the entity's access tokens.
+        records its auth mount, and the generation of the entity's access tokens.
         """
         caller = req.caller
         extensions = {ALIAS_METADATA: caller.alias_metadata}
-        if caller.creators:
-            extensions[CREATOR] = caller.extensions[CREATOR]
+        extensions |= {name: caller.extensions[name] for name in (CREATOR, MOUNT) if caller.extensions.get(name)}
         generation = await self._identity.access_token_generations.current(root_view(req), entity_id)
         meta = {"entity_id": entity_id, "generation": generation}
-        entry = TokenEntry(type="batch", parent=caller.key, extensions=extensions, meta=meta)
+        entry = TokenEntry(
+            type="batch", namespace=caller.namespace, parent=caller.key, extensions=extensions, meta=meta
+        )
         if caller.type == "batch" or caller.num_uses < 0:
             entry = entry._replace(parent=caller.parent, expire_time=caller.expire_time)
         _, text = await self._tokens.create(root_view(req), entry)
@@ -122,10 +133,19 @@ class ProviderTokens:
             return True
         return False
 
-    async def has_account(self, req: CoreRequest, alias: Alias, account: tuple[str, ...]) -> bool:
-        """Return whether the mount of a login still exists and, if its auth method can tell, the user or role."""
-        mount = next((each for each in self._router if each.entry.accessor == alias.mount_accessor), None)
+    async def has_login(self, req: CoreRequest, grant: RefreshGrant, user: Profile) -> bool:
+        """Return whether the login behind a grant would still succeed, as far as the server can tell.
+
+        That needs its alias, its mount, its user or role, and a second factor if one is required by now. This also
+        rejects the grants that earlier releases issued for tokens that were not direct logins.
+        """
+        alias, account = user.entity.alias(grant.alias_id), grant.account
+        mount = next((each for each in self._router if alias and each.entry.accessor == alias.mount_accessor), None)
         if mount is None or mount.point == "auth/token/":
+            return False
+        if not grant.has_mfa and await self._mfa.is_mandatory(req.namespace, mount.entry, user):
+            if not req.mount.engine.context.active:
+                raise NeedsLeader  # An earlier release records no second factor, so a new login there would not help.
             return False
         # Unlike isinstance, this caches its result for a protocol. The gate gets here on every request.
         if account and issubclass(type(mount.engine), StoresAccounts):
@@ -151,6 +171,10 @@ class ProviderTokens:
         await browsers.log_out_browser(req)
         # A request from another site lacks the cookie. Deleting it then would hide the logins from the next logout.
         return browsers.BROWSER_COOKIE.header("") if self.has_browser_id(req) else {}
+
+    async def log_out_other_user(self, req: CoreRequest, token: TokenEntry) -> None:
+        """Revoke the browser's logins to protected applications, unless they are those of the token's user."""
+        await browsers.log_out_other_user(req, token.entity_id)
 
     def audit_as(self, req: CoreRequest, user: Profile, *, allowed: bool) -> None:
         """Name a user, and whether they are admitted, in the audit entries of a request that has no token."""

@@ -189,14 +189,14 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
         if (
             identity is None
             or identity.id != token.entity_id  # merged, so the sub claim would change
-            or not await self.has_login(req, grant, identity)
+            or not await self.tokens.has_login(req, grant, identity)
             or not await self.oidc.is_assigned(req.storage, client, identity)
         ):
             self.revoke_refresh_token(req, token)
             raise OAuthError(
                 "invalid_grant",
-                "the user was disabled, deleted or merged, lost the alias, account or role used to log in, or is no "
-                "longer assigned to this client",
+                "the user was disabled, deleted or merged, lost the alias, account or role used to log in, must log in "
+                "with a second factor, or is no longer assigned to this client",
             )
         identity = identity.at_login(grant.alias_metadata)
         # Many clients repeat their original scopes, including unsupported ones, so additional scopes are ignored.
@@ -289,7 +289,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
             return True
         if "grant" in meta:
             grant = await identity.refresh_grants.get(self.identity.view(req), user.id, meta["grant"])
-            return grant is None or not await self.has_login(req, grant, user)
+            return grant is None or not await self.tokens.has_login(req, grant, user)
         return await identity.access_token_generations.current(self.identity.view(req), user.id) != meta.get(
             "generation", ""
         )

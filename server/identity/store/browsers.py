@@ -19,6 +19,8 @@ from .refresh_grants import RefreshGrants
 
 BROWSER_COOKIE: Final = HostCookie("__Host-caveau-browser", 400 * 86400, "Strict")  # the longest that browsers allow
 _COOKIE_PATTERN: Final = re.compile(r"([\w-]{1,64})\.([\w-]{1,128})\.([0-9a-f]{64})", re.ASCII)
+CODE_PREFIX_PATTERN: Final = re.compile(r"[0-9a-f]{16}_")
+_CODES_PER_PAGE: Final = 16
 
 
 class Browser(NamedTuple):
@@ -35,11 +37,21 @@ def browser_of(req: CoreRequest) -> Browser | None:
     return match and Browser(*match.groups())
 
 
+def code_prefix(browser_id: str) -> str:
+    """Return how the browser's authorization codes and their storage names begin, so that a logout finds them."""
+    return f"{hashlib.sha256(browser_id.encode()).hexdigest()[:16]}_"
+
+
 async def log_out_browser(req: CoreRequest) -> None:
-    """Revoke the logins to protected applications of the browser that sent a request, in any namespace."""
-    if browser := browser_of(req):
-        grants = RefreshGrants(Namespace(browser.namespace_id).prefix)
-        await grants.revoke(root_view(req), browser.entity_id, lambda grant: grant.browser_id == browser.id)
+    """Revoke the browser's logins to protected applications, and its codes for more of them, in any namespace."""
+    if (browser := browser_of(req)) is None:
+        return
+    view, prefix, start = root_view(req), Namespace(browser.namespace_id).prefix, code_prefix(browser.id)
+    await RefreshGrants(prefix).revoke(view, browser.entity_id, lambda grant: grant.browser_id == browser.id)
+    folder = f"{prefix}identity/oidc/code/"
+    while names := [name for name in await view.list(folder, start, _CODES_PER_PAGE) if name.startswith(start)]:
+        for name in names:
+            view.delete(folder + name)
 
 
 async def log_out_other_user(req: CoreRequest, entity_id: str) -> None:

@@ -7,19 +7,23 @@ from __future__ import annotations
 import secrets
 from collections import Counter
 from collections.abc import AsyncIterator, Container, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
-from typing import TypeVar
+from typing import TypeVar, override
 
 import orjson
 
 from ....common.errors import DamagedEntry
 from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.problems import Problems
 from ....framework.storage import ReadView, View
 from ....framework.toolkit.folder import Folder
 from ....framework.toolkit.intact_reads import get_intact
 from ...access.requests.area import Area
+from ...mounts.layout import Namespace
 from ...mounts.mounts import MountEntry
+from .email_addresses import EmailAddresses
 from .records import Entity, Group, exact_name_key, name_key
 
 T = TypeVar("T", bound=Entity | Group)
@@ -164,15 +168,42 @@ class Directory(Folder[T]):
         return keys
 
 
+class EntityStore(Directory[Entity]):
+    def __init__(self, namespace: Namespace, problems: Problems) -> None:
+        super().__init__(f"{namespace.prefix}identity/", "entity", "alias", Entity)
+        self.emails = EmailAddresses(namespace, self, problems)
+
+    @override
+    async def save(self, view: View, new: Entity, old: Entity | None = None) -> None:
+        await super().save(view, new, old)
+        await self.emails.update(view, new, old)
+
+    @override
+    async def remove(self, view: View, record: Entity) -> None:
+        await super().remove(view, record)
+        await self.emails.update(view, None, record)
+
+
 class GroupStore(Directory[Group]):
     def __init__(self, prefix: str) -> None:
         super().__init__(prefix, "group", "group-alias", Group)
         self._groups_of, self._members = f"{prefix}entity-groups/", f"{prefix}group-member/"
+        self._suspended = f"{prefix}suspended-groups/"
 
     async def direct_group_ids(self, view: ReadView, entity_id: str) -> list[str]:
         raw = await view.get(self._groups_of + entity_id)
         ids: list[str] = [] if raw is None else orjson.loads(raw)
         return ids
+
+    async def suspended_group_ids(self, view: ReadView, entity_id: str) -> set[str]:
+        """Return the groups that an entity has lost with their auth mount. Some may have been deleted since."""
+        return set(orjson.loads(await view.get(self._suspended + entity_id) or b"[]"))
+
+    def set_suspended(self, view: View, entity_id: str, group_ids: set[str]) -> None:
+        if group_ids:
+            view.put(self._suspended + entity_id, orjson.dumps(sorted(group_ids)))
+        else:
+            view.delete(self._suspended + entity_id)
 
     async def members(self, view: ReadView, group_id: str) -> list[str]:
         return list(await view.list(f"{self._members}{group_id}/"))
@@ -220,9 +251,13 @@ class GroupStore(Directory[Group]):
         for id_ in ids:
             view.delete(f"{self._members}{id_}/{entity_id}")
         view.delete(self._groups_of + entity_id)
+        view.delete(self._suspended + entity_id)
 
-    async def remove_mount_memberships(self, area: Area, accessor: str) -> None:
-        """Remove all members from the external groups of a deleted mount, in transactions of limited size."""
+    async def suspend_mount_memberships(self, area: Area, accessor: str) -> None:
+        """Remove all members from the external groups of a disabled mount, in transactions of limited size.
+
+        The groups' restrictions keep applying to them, see ``Profile.suspended``.
+        """
         prefix = f"{self._alias_names}{accessor}/"
 
         async def remove_batch(txn: View, name: str) -> bool:
@@ -233,6 +268,8 @@ class GroupStore(Directory[Group]):
             members = await txn.list(f"{self._members}{group_id}/", limit=_BATCH_SIZE)
             for id_ in members:
                 await self.remove_member(txn, group_id, id_)
+                with suppress(DamagedEntry):  # It stays, and denies all requests of the entity.
+                    self.set_suspended(txn, id_, await self.suspended_group_ids(txn, id_) | {group_id})
             return bool(members)
 
         for name in await area.committed.list(prefix):

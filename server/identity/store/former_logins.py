@@ -1,10 +1,12 @@
 """Remembers which entities a login has belonged to, because a token keeps its entity when the alias leaves it.
 
 A login belongs to the last alias that had its name, or to that alias's last entity if the alias was deleted.
+An alias that has moved also keeps the sessions that it has left behind, even if another alias takes its name.
 A revocation follows these records, so using or issuing a token needs to read only the generation of its entity.
 
     identity/former-login/<login key>/<entity>  a ``Record``, which has the name because the key ignores case
     identity/former-login/<login key>/<entity>~<hash of name>  the same for each further spelling
+    identity/former-login/<login key>/<entity>~<hash of owner and name>  a copy, which no other alias takes over
     identity/former-logins-of/<id>/<login key>  marks an entity or alias that such a record has named
 """
 
@@ -30,18 +32,20 @@ class FormerLogins:
     async def add(self, view: View, alias: Alias, mount: MountEntry | None, entity_id: str, owner_id: str) -> None:
         """Record that an alias leaves an entity or its name, and give all of its logins to ``owner_id``."""
         intact = IntactView(view)
-        records = await self.owned_by(intact, alias.id) + await self.named(
-            view, alias.mount_accessor, alias.name, mount
-        )
+        own = [*await self.owned_by(intact, alias.id), [owner_id, entity_id, alias.mount_accessor, alias.name]]
+        taken_over = await self.named(view, alias.mount_accessor, alias.name, mount)
         for path in intact.skipped:  # so that the new owner's revocations report the damage
             view.put(f"{self._by_id}{owner_id}/{path.split('/')[-2]}", b"")
         await self.delete(view, alias.id)
-        for _, former_id, accessor, name in (*records, [owner_id, entity_id, alias.mount_accessor, alias.name]):
-            key = login_key(accessor, name)
+        for record in (*taken_over, *own):
+            _, former_id, accessor, name = record
+            key, value = login_key(accessor, name), f"{owner_id}/{former_id}/{accessor}/{name}".encode()
             path = f"{self._by_login}{key}/{former_id}"
-            if (stored := await get_intact(view, path)) and stored.decode().split("/", 3)[-1] != name:
-                path += f"~{hashlib.sha256(name.encode()).hexdigest()}"
-            view.put(path, f"{owner_id}/{former_id}/{accessor}/{name}".encode())
+            stored = await get_intact(view, path)
+            is_other_spelling = stored and stored.decode().split("/", 3)[-1] != name
+            view.put(path + _suffix(name) if is_other_spelling else path, value)
+            if record in own and former_id != owner_id:
+                view.put(path + _suffix(f"{owner_id}/{name}"), value)
             view.put(f"{self._by_id}{former_id}/{key}", b"")
             view.put(f"{self._by_id}{owner_id}/{key}", b"")
 
@@ -71,3 +75,7 @@ class FormerLogins:
         """Return the records of all spellings with this ``login_key``."""
         values = [await view.get(f"{self._by_login}{key}/{id_}") for id_ in await view.list(f"{self._by_login}{key}/")]
         return [raw.decode().split("/", 3) for raw in values if raw]
+
+
+def _suffix(text: str) -> str:
+    return f"~{hashlib.sha256(text.encode()).hexdigest()}"

@@ -174,8 +174,9 @@ class Profile:
     """An entity with its groups, policies and aliases, as a request needs them. It also provides the values for policy
     templates.
 
-    ``groups`` has all groups of the entity, direct and inherited. ``compiled`` caches derived data, which stays valid
-    for as long as the profile does.
+    ``groups`` has all groups of the entity, direct and inherited. ``suspended`` has the external groups that it has
+    lost because their auth method was disabled, and their ancestors. Only their MFA enforcements and deny rules apply.
+    ``compiled`` caches derived data, which stays valid for as long as the profile does.
     """
 
     entity: Entity
@@ -183,6 +184,7 @@ class Profile:
     inherited: tuple[Group, ...]
     policies: tuple[str, ...]
     aliases: Mapping[str, Alias]  # by mount accessor
+    suspended: tuple[Group, ...] = ()
     compiled: RecentCache[Any, Any] = field(
         default_factory=lambda: RecentCache(16), init=False, compare=False, repr=False
     )
@@ -191,7 +193,9 @@ class Profile:
     )
 
     @classmethod
-    def of(cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str]) -> Profile:
+    def of(
+        cls, entity: Entity, groups: Mapping[str, Group], direct: Iterable[str], suspended: Iterable[Group] = ()
+    ) -> Profile:
         """Build a profile. ``groups`` maps IDs to all of the entity's groups, and ``direct`` has the IDs of those with
         direct membership.
         """
@@ -203,7 +207,15 @@ class Profile:
             tuple(group for group in groups.values() if group.id not in ids),
             tuple(sorted(names)),
             {alias.mount_accessor: alias for alias in entity.aliases},
+            tuple(suspended),
         )
+
+    @property
+    def with_suspended_groups(self) -> Profile:
+        if not self.suspended:
+            return self
+        groups = {group.id: group for group in (*self.groups, *self.suspended)}
+        return replace(Profile.of(self.entity, groups, groups), aliases=self.aliases)
 
     def at_login(self, recorded: AliasMetadata | None) -> Profile:
         """Return the profile that fills in the templates for a token with this ``TokenEntry.alias_metadata``.
@@ -220,7 +232,7 @@ class Profile:
         cache_key = orjson.dumps(recorded)
         if (profile := self._by_login.get(cache_key)) is None:
             aliases = {key: replace(alias, metadata=recorded.get(key, {})) for key, alias in self.aliases.items()}
-            profile = Profile(self.entity, self.direct, self.inherited, self.policies, aliases)
+            profile = replace(self, aliases=aliases)
             self._by_login.put(cache_key, profile)
         return profile
 

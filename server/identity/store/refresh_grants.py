@@ -51,6 +51,7 @@ class RefreshGrant(StoredRecord):
     previous_token_hash: str = ""
     account: tuple[str, ...] = later_field((), ignorable=True)  # see ``StoresAccounts``
     alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
+    has_mfa: bool = later_field(False, ignorable=True)  # whether the session's login has proved a second factor
     # A node that does not know these fields can only revoke such a grant.
     protected_address: str = later_field("", ignorable=True)
     browser_id: str = later_field("", ignorable=True)  # see ``browsers.py``

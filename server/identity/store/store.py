@@ -6,6 +6,8 @@
     identity/alias/<id>                            id of the entity with this alias
     identity/alias-name/<accessor>/<hash>          id of the entity with an alias of this name on this mount
     identity/entity-groups/<id>                    ids of the groups in which the entity is a direct member
+    identity/suspended-groups/<id>                 ids of the groups that the entity has lost with their auth mount
+    identity/email..., identity/shared-email/...   see email_addresses.py
     identity/group/<id>                            a Group with its alias
     identity/group-name/<hash>                     id of the group with this name
     identity/group-member/<id>/<entity>            marks a member of a group
@@ -46,8 +48,9 @@ from ....storage.store import Store, Watch, unchanged
 from ....storage.transaction import on_commit
 from ...access.requests.area import Area
 from ...access.requests.request import CoreRequest
+from ...mounts.layout import Namespace
 from ...mounts.mounts import MountEntry
-from .directory import Directory, GroupStore, alias_names
+from .directory import EntityStore, GroupStore, alias_names
 from .former_logins import FormerLogins
 from .generations import CredentialGenerations
 from .mfa_records import MfaStore
@@ -82,11 +85,13 @@ class _RecordingView:
 class IdentityStore:
     """The entities and groups of a namespace. It resolves the entity of a login, and merges and deletes entities.
 
-    ``prefix`` is the namespace's storage prefix. When a login creates an entity, ``on_creation`` is called with the
-    mount after the commit.
+    When a login creates an entity, ``on_creation`` is called with the mount after the commit.
     """
 
-    def __init__(self, prefix: str, store: Store, clock: Clock, on_creation: Callable[[MountEntry], None]) -> None:
+    def __init__(
+        self, namespace: Namespace, store: Store, clock: Clock, on_creation: Callable[[MountEntry], None]
+    ) -> None:
+        prefix = namespace.prefix
         self.area = Area(store, f"{prefix}identity/")
         self.mfa = MfaStore(prefix)
         self.refresh_grants = RefreshGrants(prefix)
@@ -98,7 +103,8 @@ class IdentityStore:
         self.webhook_generations = CredentialGenerations(prefix, "webhook")
         self._prefix = prefix
         prefix = f"{prefix}identity/"
-        self.entities = Directory(prefix, "entity", "alias", Entity)
+        self.entities = EntityStore(namespace, store.problems)
+        self.emails = self.entities.emails
         self.groups = GroupStore(prefix)
         self.invitations = Folder(f"{prefix}invitation/", Invitation)
         self._merged = f"{prefix}merged/"
@@ -199,7 +205,9 @@ class IdentityStore:
             return None, recorder.entries
         direct = await self.groups.direct_group_ids(recorder, entity.id)
         groups = await self.groups.with_parents(recorder, direct)
-        return Profile.of(entity, groups, direct), recorder.entries
+        suspended_ids = await self.groups.suspended_group_ids(recorder, entity.id)
+        suspended = await self.groups.with_parents(recorder, sorted(suspended_ids))
+        return Profile.of(entity, groups, direct, suspended.values()), recorder.entries
 
     async def login(
         self,
@@ -231,6 +239,9 @@ class IdentityStore:
             stale_groups = [group.id for group in profile.direct if group.type == EXTERNAL and group.alias is None]
             for id_ in stale_groups:
                 await self.groups.remove_member(txn, id_, entity.id)
+            has_changed_groups = bool(stale_groups)
+            if profile.suspended:
+                has_changed_groups |= await self._end_suspensions(txn, entity.id, lambda alias: alias is None)
             stored_alias = profile.aliases.get(mount.accessor)
             if stored_alias is not None and stored_alias.metadata != alias_meta:
                 earlier = stored_alias.earlier_metadata or stored_alias.metadata or None
@@ -238,7 +249,7 @@ class IdentityStore:
                     stored_alias, metadata=dict(alias_meta), earlier_metadata=earlier, last_update_time=now
                 )
                 await self.entities.save(txn, entity.with_alias(stored_alias), entity)
-            elif group_aliases is None and not stale_groups:
+            elif group_aliases is None and not has_changed_groups:
                 return profile
         if group_aliases is not None:
             await self.refresh_groups(txn, mount, entity.id, group_aliases)
@@ -261,6 +272,15 @@ class IdentityStore:
                 await self.groups.remove_member(txn, id_, entity_id)
         for id_ in desired_ids.difference(current_ids):
             await self.groups.add_member(txn, id_, entity_id)
+        await self._end_suspensions(txn, entity_id, lambda alias: alias and alias.mount_accessor == mount.accessor)
+
+    async def _end_suspensions(self, txn: View, entity_id: str, selects: Callable[[Alias | None], object]) -> bool:
+        """Forget the suspended memberships in the groups whose alias is selected. Return whether there were any."""
+        ids = await self.groups.suspended_group_ids(txn, entity_id)
+        kept = {id_ for id_ in ids if (group := await self.groups.get(txn, id_)) and not selects(group.alias)}
+        if kept != ids:
+            self.groups.set_suspended(txn, entity_id, kept)
+        return kept != ids
 
     # Deleting and merging
 
@@ -288,6 +308,8 @@ class IdentityStore:
         The target also receives the source's groups and tokens. Call ``Requirements.merge_factors`` first.
         """
         groups = await self.groups.direct_group_ids(view, source.id)
+        suspended = [await self.groups.suspended_group_ids(view, entity.id) for entity in (source, target)]
+        self.groups.set_suspended(view, target.id, set().union(*suspended))
         await self._remove(view, source)
         moved = (replace(alias, merged_from=(*alias.merged_from, source.id)) for alias in aliases)
         merged = (*target.merged, source.id, *source.merged)

@@ -23,6 +23,7 @@ from ..credentials.credentials import UNTRACKED_NOTICE, CredentialRevoker, Event
 from ..mfa.changes import Change, as_administrator, change_factors, missing_permission
 from ..mfa.self_service import SelfService
 from ..own_login_policy import LITERAL_MOUNT_PATH, policy_name, policy_text
+from ..store.email_addresses import TAKEN_MESSAGE
 from ..store.mfa_records import PASSKEY_METHOD_ID
 from ..store.records import Entity, display_policies
 from ..store.store import IdentityStore
@@ -49,7 +50,7 @@ class NewUserParams(LoginParams):
     )
     full_name: Annotated[str, Field("Full name for OIDC applications. Stored as name in the entity's metadata.")] = ""
     email: Annotated[str, Field(
-        "Email address, which OIDC applications receive as verified. Stored as email in the entity's metadata."
+        "Email address, which no other entity may have. Stored as email in the entity's metadata."
     )] = ""  # fmt: skip
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
     group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
@@ -103,6 +104,8 @@ class UserRoutes(RouteGroup):
             fields["metadata"] = metadata
         entity = await subrequests.send("update", "identity/entity", fields)
         entity_id: str = entity.data["id"]
+        if await self.identity.emails.is_taken(self.identity.view(req), await self.identity.entity(req, entity_id)):
+            raise InvalidRequest(TAKEN_MESSAGE)
         # Writing the alias would move it away from its current entity, together with that entity's logins.
         if await self.identity.entities.by_alias(self.identity.view(req), mount.entry.accessor, username) is not None:
             req.forbid_replacement()

@@ -19,7 +19,7 @@ from ...http.response import HttpResponse
 
 PREFIX: Final = "/gate/"
 _PATH: Final = re.compile(r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)", re.ASCII)
-_CALLBACK_PATH: Final = "/.caveau/callback"
+_WRITING_PATHS: Final = "/.caveau/callback", "/.caveau/logout"
 _HEADERS: Final = (
     "accept",
     "sec-fetch-mode",
@@ -31,12 +31,12 @@ _HEADERS: Final = (
 
 
 def parse(request: HttpRequest) -> tuple[Target, RequestHeaders, str]:
-    """Return a request's route, namespace and path after the prefix. Only a callback writes. Raises NotFound."""
+    """Return a request's route, namespace and path after the prefix. Raises NotFound."""
     match = _PATH.fullmatch(request.raw_path.partition("?")[0])
     if match is None:
         raise NotFound("the path must be /gate/NAME, with the name of a protected application")
-    is_callback = request.headers.get("X-Forwarded-Uri", "").partition("?")[0] == _CALLBACK_PATH
-    target = Target("update" if is_callback else "read", f"identity/oidc/gate/{match['name']}", NOTHING)
+    writes = request.headers.get("X-Forwarded-Uri", "").partition("?")[0] in _WRITING_PATHS
+    target = Target("update" if writes else "read", f"identity/oidc/gate/{match['name']}", NOTHING)
     return target, RequestHeaders("", match["namespace"], None, ""), match["namespace"] + match["name"]
 
 

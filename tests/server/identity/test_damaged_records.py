@@ -49,7 +49,9 @@ async def bob(server):
     bob.refresh = (await bob.refresh_token())[0]
     await bob.passkey()
     await bob.second_factor()
-    await bob.admin("identity/mfa/login-enforcement/kids", mfa_method_ids=server.method, identity_group_ids=bob.group)
+    # A requirement for all members would end the refresh token, whose login had no second factor.
+    rule = {"mfa_method_ids": server.method, "identity_group_ids": bob.group, "with_key_only": True}
+    await bob.admin("identity/mfa/login-enforcement/kids", **rule)
     return bob
 
 

@@ -95,5 +95,5 @@ async def test_a_group_that_moves_to_another_auth_method_keeps_its_members_when_
 
     members, store = [], server.tenant.store
     run_after(monkeypatch, store, "list", move_and_log_in)
-    await server.tenant.identity.groups.remove_mount_memberships(server.tenant.identity.area, server.accessor("one"))
+    await server.tenant.identity.groups.suspend_mount_memberships(server.tenant.identity.area, server.accessor("one"))
     assert (await server.read(f"group/id/{group}"))["member_entity_ids"] == members != []

@@ -25,7 +25,7 @@ export const CA_FILE = "caveau-ca.pem";
 export async function fetchServerCa(): Promise<string> {
   const mount = await fetchServerCaMount();
   if (!mount) return "";
-  const path = `${encodePath(mount.replace(/\/*$/, "/"))}cert/ca_chain`;
+  const path = `${encodePath(mount.replace(/\/*$/, "/"))}listener/cert/ca_chain`;
   const response = await nullOnStatus(
     apiRequest<{ certificate: string }>("GET", path, undefined, { namespace: "" }),
     400,

@@ -89,7 +89,7 @@ async function saveProfile(path: string, { fullName, email, groups }: Partial<Pr
       if (text?.trim()) metadata[key] = text.trim();
       else if (text !== undefined) delete metadata[key];
     }
-    await post(path, { metadata });
+    await post(path, email?.trim() ? { metadata, unique_email: true } : { metadata });
   }
   if (!groups) return;
   const current = entity.direct_group_ids ?? [];

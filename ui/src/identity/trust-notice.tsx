@@ -34,7 +34,7 @@ export function TrustCaNotice(): JSX.Element | null {
   const mount = useQuery(fetchServerCaMount, []).value;
   const origin = usePublicOrigin();
   if (!mount) return null;
-  const url = trustPageUrl(origin, mount);
+  const url = trustPageUrl(origin, `${mount.replace(/\/*$/, "/")}listener`);
   return (
     <p>
       <strong>The user's device must trust this server's CA first.</strong> Ask them to open <a href={url}>{url}</a>,

@@ -3,6 +3,7 @@ import { apiRequest, encodePath, hasStatus } from "../api";
 import { Field } from "../components/field";
 import { USERNAME_FIELD } from "../identity/userpass";
 import { session } from "../session";
+import { logOutOfApplications } from "./log-out";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { type AuthMethod, OIDC_METHOD_TYPES, PASSWORD_METHOD_TYPES, rememberMethod } from "./methods";
 import { type ExternalLogin, startOidcLogin } from "./oidc";
@@ -43,6 +44,7 @@ export async function logIn(method: AuthMethod, namespace: string, form: FormDat
         ? new Error('This token is not valid. If it belongs to a namespace, enter that under "Other ways to log in".')
         : error;
     });
+    await logOutOfApplications({ token, namespace });
     session.begin(token, namespace, { pasted: true });
     return [null];
   }

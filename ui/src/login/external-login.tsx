@@ -1,7 +1,7 @@
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 import { ErrorMessage } from "../components/error-message";
-import type { PendingMfaLogin } from "./login-response";
+import { discardLoginResponse, handleLoginResponse, type PendingMfaLogin } from "./login-response";
 import { type ExternalLogin, pollOidcLogin } from "./oidc";
 
 interface Props {
@@ -20,7 +20,9 @@ export function ExternalLoginPrompt({ login, onDone, onCancel }: Props): JSX.Ele
     let intervalSeconds = login.pollIntervalSeconds;
     const pollOnce = async (): Promise<void> => {
       try {
-        onDone(await pollOidcLogin(login));
+        const response = await pollOidcLogin(login);
+        if (isCancelled) await discardLoginResponse(response, login.namespace);
+        else onDone(handleLoginResponse(response, login.namespace));
       } catch (failure) {
         if (isCancelled) return;
         const { message } = failure as Error;

@@ -18,7 +18,7 @@ export async function logOut(reason = ""): Promise<boolean> {
   if (!reason && !confirmDiscarding()) return false;
   try {
     // One failure must not prevent the other revocation.
-    await revokeLogin({ token: session.token, namespace: session.namespace }).finally(logOutOfApplications);
+    await revokeLogin({ token: session.token, namespace: session.namespace }).finally(() => logOutOfApplications());
     session.end(reason);
   } catch (error) {
     // Without the token, there is no second attempt. After a denial, that would fail too.
@@ -29,10 +29,14 @@ export async function logOut(reason = ""): Promise<boolean> {
   return true;
 }
 
-/** Revoke this browser's logins to protected applications. They outlive the session, so this needs no token. */
-export async function logOutOfApplications(): Promise<void> {
+/**
+ * Revoke this browser's logins to protected applications, unless they are those of the user with the token `except`.
+ * They outlive the session, so this needs no token.
+ */
+export async function logOutOfApplications(except?: { token: string; namespace: string }): Promise<void> {
+  const body = except ? { keep_own: true } : {};
   // During a rolling upgrade, the active node may lack the route, and then denies it like any unknown path.
-  await nullIfDenied(apiRequest("POST", "identity/oidc/browser/logout", {}, { token: "", namespace: "" }));
+  await nullIfDenied(apiRequest("POST", "identity/oidc/browser/logout", body, except ?? { token: "", namespace: "" }));
 }
 
 /** Revoke a token if it is a service token that came from a login. Throws if such a token may still be valid. */

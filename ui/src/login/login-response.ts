@@ -3,6 +3,7 @@
 import type { ApiResponse } from "../api";
 import type { RequestOptions } from "../passkeys/webauthn";
 import { session } from "../session";
+import { revokeLogin } from "./log-out";
 
 export interface MfaFactor {
   id: string;
@@ -59,4 +60,10 @@ export function handleLoginResponse(
   if (!token) throw new Error("The server did not return a token.");
   session.begin(token, namespace, { mustChangePassword });
   return null;
+}
+
+/** Revoke the token of a login that has succeeded after the user cancelled it. */
+export async function discardLoginResponse(response: ApiResponse, namespace: string): Promise<void> {
+  const token = (response.auth as Auth | undefined)?.client_token;
+  if (token) await revokeLogin({ token, namespace });
 }

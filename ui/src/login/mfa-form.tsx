@@ -1,5 +1,5 @@
 import type { JSX } from "preact";
-import { useState } from "preact/hooks";
+import { useEffect, useRef, useState } from "preact/hooks";
 import { RecoveryCodes } from "../account/recovery-codes";
 import { apiRequest, type ApiResponse, type Data, hasStatus } from "../api";
 import { Field } from "../components/field";
@@ -9,7 +9,7 @@ import { Select } from "../components/select";
 import { useSingleRequest } from "../components/use-single-request";
 import { type TotpKey, TotpKeyDisplay } from "../identity/totp-key";
 import { PasskeySecondFactor } from "../passkeys/second-factor";
-import { handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./login-response";
+import { discardLoginResponse, handleLoginResponse, type MfaFactor, type PendingMfaLogin } from "./login-response";
 
 const factorLabel = (factor: MfaFactor): string => factor.name || factor.type;
 
@@ -62,7 +62,11 @@ const sendFactors = ({ requestId, namespace }: PendingMfaLogin, payload: Data): 
 
 /** Renders the MFA step of a login: a passkey if the user has one, and any other factors. */
 export function MfaForm({ pendingMfa, onCancel, onDone }: Props): JSX.Element {
+  // The user can cancel while the server waits for a push confirmation.
+  const isCancelled = useRef(false);
+  useEffect(() => () => void (isCancelled.current = true), []);
   const finish = async (response: ApiResponse): Promise<void> => {
+    if (isCancelled.current) return discardLoginResponse(response, pendingMfa.namespace);
     handleLoginResponse(response, pendingMfa.namespace, pendingMfa);
     await onDone?.();
   };

@@ -1,6 +1,6 @@
 // Login with the OIDC auth method: the browser is redirected to the provider and returns with a code.
 
-import { apiRequest, encodePath } from "../api";
+import { apiRequest, type ApiResponse, encodePath } from "../api";
 import { BASE_URL, currentPagePath } from "../base-url";
 import { handleLoginResponse, type PendingMfaLogin } from "./login-response";
 
@@ -119,16 +119,8 @@ export async function finishOidcLogin(): Promise<PendingMfaLogin | null> {
   );
 }
 
-/** Poll once for an external login, and start the session. Rejects with "authorization_pending" until it completes. */
-export async function pollOidcLogin({
-  mount,
-  nonce,
-  namespace,
-  state,
-}: ExternalLogin): Promise<PendingMfaLogin | null> {
+/** Poll once for an external login. Rejects with "authorization_pending" until it completes. */
+export function pollOidcLogin({ mount, nonce, namespace, state }: ExternalLogin): Promise<ApiResponse> {
   const body = { state, client_nonce: nonce };
-  return handleLoginResponse(
-    await apiRequest("POST", `auth/${encodePath(mount)}/oidc/poll`, body, { namespace, token: "" }),
-    namespace,
-  );
+  return apiRequest("POST", `auth/${encodePath(mount)}/oidc/poll`, body, { namespace, token: "" });
 }

@@ -124,7 +124,7 @@ function HostNameSteps({ serverOrigin, suggestion }: { serverOrigin: string; sug
           )}
           <li>
             If your browser warns about the server's certificate,{" "}
-            <a href={trustPageUrl(BASE_URL, "pki")} target="_blank" rel="noreferrer">
+            <a href={trustPageUrl(BASE_URL, "pki/listener")} target="_blank" rel="noreferrer">
               trust the server's CA
             </a>
             . Every device needs this, because browsers do not allow passkeys after a warning.

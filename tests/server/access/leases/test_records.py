@@ -383,9 +383,18 @@ async def test_a_queued_prefix_spares_the_leases_that_are_issued_afterwards(db):
     old = await add(db, "db/old")
     await db.tenant.revocations.revoke_prefix_later("db")
     assert expiry_key(db.clock.time(), "db", "leases-under") in await keys(db)
-    new = await add(db, "db/new", issue_time=db.clock.time() + 0.0015)
+    db.clock.advance(0.0015)
+    new = await add(db, "db/new", issue_time=db.clock.time())
     await db.reap()
     assert (await record(db, old.id), await record(db, new.id)) == (None, new)
+
+
+async def test_a_queued_prefix_includes_the_leases_from_before_the_clock_was_set_back(db):
+    old = await add(db, "db/old", issue_time=db.clock.time())
+    db.clock.step(-2)
+    await db.tenant.revocations.revoke_prefix_later("db")
+    await db.reap()
+    assert await record(db, old.id) is None
 
 
 async def test_a_prefix_includes_tokens_by_default(db):

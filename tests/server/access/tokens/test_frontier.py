@@ -172,9 +172,7 @@ async def test_a_disabled_mount_covers_its_service_tokens_and_their_descendants(
     until = await bare.write(disabled.add, namespace, "auth/a.b/", now)
     assert bare.stored(DISABLED_MOUNTS_PREFIX) == {f"{namespace.id}.auth%2Fa.b%2F": b"%d" % (now * 1000)}
     assert until == pytest.approx(now + 0.0005, abs=1e-6)
-    entry, text = await bare.create(**login)  # by a new mount, in the same millisecond
-    assert entry.creation_time == pytest.approx(now + 0.0015, abs=1e-6)
-    assert (await bare.create(**login, creation_time=now + 0.0012))[0].creation_time == now + 0.0012
+    _, text = await bare.create(**login)  # by a new mount, in the same millisecond
     standby, restarted = BareTokens(bare.physical), BareTokens(bare.physical)
     await standby.tokens.trees.sync_from_store(standby.store)
     await restarted.tokens.trees.open(restarted.store)
@@ -229,10 +227,11 @@ async def test_a_transaction_sees_a_revoked_prefix_that_is_not_in_memory_yet(bar
 @pytest.mark.parametrize("setback", [0, 60])
 async def test_a_disabled_mount_covers_the_tokens_from_a_clock_that_was_ahead(bare, setback):
     now = bare.clock.time()
-    texts = [(await bare.create(path="auth/a/login", creation_time=now + ahead))[1] for ahead in (5, 6)]
+    texts = [(await bare.create(path="auth/a/login", creation_time=now + ahead))[1] for ahead in (1, 600)]
     await bare.write(bare.tokens.disabled.add, ROOT, "auth/a/", now)
     bare.clock.step(-setback)
-    assert [bool(await bare.lookup(text)) for text in texts] == [True, False]
+    texts.append((await bare.create(path="auth/a/login", creation_time=now - setback))[1])  # by a new mount
+    assert [bool(await bare.lookup(text)) for text in texts] == [False, False, True]
 
 
 async def test_a_revoked_prefix_does_not_cover_the_root_token(bare):

@@ -51,7 +51,8 @@ async def restart_as_if_upgraded(server):
     """Restart with the webhook as release 0.3.0 has stored it."""
     stored = json.loads(await server.tenant.store.get(STORED))
     del stored["generations?"]
-    stored.pop("login?", None)
+    for later in ("login?", "login_home?"):
+        stored.pop(later, None)
     await server.tenant.store.change({STORED: json.dumps(stored).encode()})
     await server.seal()
     await server.unseal()
@@ -439,3 +440,13 @@ async def test_a_batch_token_of_a_moved_auth_method_creates_no_webhook(server, r
     with pytest.raises(PermissionDenied) as denied:
         await create(server, receiver, token)
     assert "disabled or moved" in denied.value.hint
+
+
+async def test_a_webhook_with_the_policies_of_a_token_role_ends_with_its_account(server, receiver, ann):
+    await server.call("update", "auth/token/roles/team", {"allowed_policies": "hooks,c", "allowed_entity_aliases": "*"})
+    shared = await server.token(by=await log_in(server, "ann"), at="auth/token/create/team", entity_alias="team")
+    await create(server, receiver, shared)
+    await server.call("update", USER, {"token_policies": "hooks"})
+    assert await received(server, receiver) == "c"
+    await server.call("delete", USER)
+    assert await received(server, receiver) == ""

@@ -15,7 +15,7 @@ from caveau.server.access.requests.request import CoreRequest
 from caveau.server.access.tokens.join_tokens import JOIN_TOKEN_PREFIX
 from caveau.server.cluster.admission import create_join_token
 from caveau.server.cluster.proof import parse_token
-from caveau.server.identity.credentials import credentials
+from caveau.server.identity.credentials import credentials, issued_join_codes
 from caveau.server.identity.credentials.credentials import KINDS, Event
 from caveau.server.mounts.layout import MACHINE_CERTIFICATES
 from caveau.server.repair.lost_writes import LostWrites
@@ -533,3 +533,25 @@ async def test_credentials_that_are_obtained_after_a_revocation_work(server):
     await server.reap()
     assert not [key for key in await server.keys_stored() if "/identity/" in key and user.id in key]
     assert not [key for key in await server.keys_stored() if "/generation/" in key and user.id in key]
+
+
+async def test_a_join_code_cannot_escape_a_revocation_by_being_rewrapped(server):
+    user = await User(server, "bob").add()
+    code = await user.post("identity/machine/app/join-code", address="https://caveau.example")
+    with pytest.raises(InvalidRequest, match="cannot be rewrapped"):
+        await user.post("sys/wrapping/rewrap", token=code["wrapping_token"])
+    assert await server.post("sys/wrapping/lookup", token=code["wrapping_token"])
+    secret_id = await server.call("update", "auth/approle/role/app/secret-id", wrap_ttl=600)
+    assert (await server.call("update", "sys/wrapping/rewrap", {"token": secret_id.wrap_info.token})).wrap_info
+
+
+async def test_a_join_code_cannot_escape_a_revocation_behind_newer_ones(server, monkeypatch):
+    monkeypatch.setattr(issued_join_codes, "_MAX_CODES", 2)
+    user = await User(server, "bob").add()
+    uses = await user.join_code()
+    with pytest.raises(InvalidRequest, match="2 unused join codes"):
+        await user.join_code()
+    await uses[1]()
+    assert await user.post("identity/machine/app/join-code", address="https://caveau.example")
+    await user.admin(f"{ENTITY}{user.id}/offboard")
+    assert not await works(uses[0])

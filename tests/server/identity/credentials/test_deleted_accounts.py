@@ -257,3 +257,69 @@ async def test_a_repair_that_loses_the_record_of_a_disabled_auth_method_revives_
     (key,) = [key for key in await server.keys_stored() if mount_generations.FOLDER in key]
     assert await store.run(lambda txn: revoke_lost_token(txn, store, key, server.clock.time()))
     assert not await server.reads(token)
+
+
+async def rename_alias(server, token, name):
+    entity = (await server.call("read", f"identity/entity/id/{(await server.lookup(token))['entity_id']}")).data
+    await server.admin(f"identity/entity-alias/id/{entity['aliases'][0]['id']}", name=name)
+
+
+@pytest.mark.parametrize("is_recorded", [True, False], ids=["now", "before 0.12.0"])
+@pytest.mark.parametrize("kind", KINDS)
+async def test_deleting_a_role_revokes_its_tokens_although_its_alias_was_renamed(server, kind, is_recorded):
+    await server.admin(ROLE, role_id="first", token_policies="all", token_type=kind)
+    lease = await server.lease(token := await server.log_in_as_role())
+    await server.admin(f"{ROLE}/role-id", role_id="second")
+    await rename_alias(server, token, "second")
+    if not is_recorded:
+        await server.tenant.store.change({key: None for key in await server.keys_stored() if "former-role-id" in key})
+    assert await server.reads(token)
+    await server.call("delete", ROLE)
+    assert (await server.reads(token), await server.has_lease(lease)) == (False, False)
+    assert not [key for key in await server.keys_stored() if "former-role-id" in key]
+
+
+@pytest.mark.parametrize("role_id", ["first", "FIRST"])
+@pytest.mark.parametrize("deleted", ["nas", "other"])
+@pytest.mark.parametrize("kind", KINDS)
+async def test_deleting_a_role_spares_another_one_that_has_had_its_role_id(server, kind, deleted, role_id):
+    await server.admin("sys/auth/approle/tune", case_sensitive_alias=False)
+    await server.admin(ROLE, role_id="first", token_policies="all", token_type=kind)
+    tokens = {"nas": await server.log_in_as_role()}
+    await server.admin(f"{ROLE}/role-id", role_id="second")
+    await server.admin("auth/approle/role/other", role_id=role_id, token_policies="all", token_type=kind)
+    tokens["other"] = await server.log_in_as_role("other")
+    leases = {name: await server.lease(token) for name, token in tokens.items()}
+    await server.call("delete", f"auth/approle/role/{deleted}")
+    for name, token in tokens.items():
+        assert (await server.reads(token), await server.has_lease(leases[name])) == (name != deleted,) * 2
+
+
+async def test_revoking_a_machine_revokes_the_tokens_of_its_former_role_id(server):
+    await server.admin("identity/machine", name="nas", grants=GRANTS, address="https://caveau.example")
+    await server.admin(ROLE, token_policies="all")
+    await server.admin(f"{ROLE}/role-id", role_id="first")
+    token = await server.log_in_as_role()
+    await server.admin(f"{ROLE}/role-id", role_id="second")
+    current = await server.log_in_as_role()
+    await server.admin("identity/machine/nas/join-code", revoke=True, address="https://caveau.example")
+    assert (await server.reads(token), await server.reads(current)) == (False, False)
+
+
+async def test_a_damaged_record_of_a_former_role_id_is_reported(server):
+    await server.admin(ROLE, role_id="first")
+    await server.admin(f"{ROLE}/role-id", role_id="second")
+    await damage(server, next(key for key in await server.keys_stored() if "former-role-id" in key))
+    assert "former role IDs is damaged" in (await server.call("delete", ROLE)).warnings[0]
+
+
+@pytest.mark.parametrize("seconds", [1, 4, 600])
+async def test_disabling_an_auth_method_revokes_a_token_from_before_the_clock_was_set_back(server, seconds):
+    await server.add_mia()
+    server.clock.step(-seconds)
+    await server.call("delete", "sys/auth/userpass")
+    await add_user(server, "eve", token_policies="all")
+    later = await log_in(server, "eve")
+    server.clock.advance(seconds + 1)
+    await server.reap()
+    assert (await server.reads(server.session), await server.reads(later)) == (False, True)

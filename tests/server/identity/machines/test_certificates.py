@@ -149,8 +149,55 @@ async def test_a_name_that_only_resembles_the_servers_is_accepted(server):
     assert await (await Host(server).join(names=names)).issue(*names)
 
 
-async def test_a_name_that_the_server_takes_later_is_no_longer_issued(server, host):
+@pytest.mark.parametrize("namespace", ["", "team/"])
+async def test_the_server_cannot_take_the_name_of_a_machine(server, namespace):
+    if namespace:
+        await server.call("update", "sys/namespaces/team")
+        await server.call("update", "sys/auth/approle", {"type": "approle"}, namespace=namespace)
+        await server.call("update", "sys/mounts/pki", {"type": "pki"}, namespace=namespace)
+        await server.call("update", f"{namespace}pki/root/generate/internal", {"common_name": "CA", "key_type": "ec"})
+    await server.call("update", f"{namespace}identity/machine", {"name": "nas", "certificates": [WIKI]})
+    with pytest.raises(InvalidRequest, match=f"caveau delete ?(-namespace=team/)? identity/certificate-name/{WIKI}"):
+        await server.call("update", "sys/config/address", {"address": f"https://{WIKI}"})
+    await server.call("update", "sys/config/address", {"address": f"https://{GIT}"})
+    await server.call("delete", f"{namespace}{NAMES}{WIKI}")
     await server.call("update", "sys/config/address", {"address": f"https://{WIKI}"})
+
+
+@pytest.mark.parametrize("revoked", ["intermediate", "root"])
+async def test_a_certificate_is_replaced_if_another_mount_revokes_a_ca_above_it(server, revoked):
+    async def add_intermediate(name):
+        csr = await server.call("update", "sub/intermediate/generate/internal", {"common_name": name, "key_type": "ec"})
+        body = {"csr": csr.data["csr"], "common_name": name, "ttl": "4000h"}
+        signed = (await server.call("update", "pki/root/sign-intermediate", body)).data
+        await server.call("update", "sub/intermediate/set-signed", {"certificate": signed["certificate"]})
+        return signed["serial_number"]
+
+    await server.call("update", "sys/mounts/sub", {"type": "pki", "config": {"max_lease_ttl": "87600h"}})
+    serial = await add_intermediate("Sub")
+    host = await Host(server).join(pki_mount="sub")
+    issued = await host.issue()
+    assert not await host.is_due(issued)
+    assert "chain_revoked" not in (await server.call("read", "sub/issuer/default/json", token="")).data
+    if revoked == "root":
+        await server.call("update", "pki/issuer/default/revoke")
+    else:
+        await server.call("update", "pki/revoke", {"serial_number": serial})
+    assert (await server.call("read", "sub/issuer/default/json", token="")).data["chain_revoked"]
+    with pytest.raises(InvalidRequest, match="a CA above it, has been revoked"):
+        await host.issue()
+    await server.call(
+        "update",
+        "sub/root/generate/internal",
+        {"common_name": "New", "key_type": "ec", "issuer_name": "new", "ttl": "4000h"},
+    )
+    await server.call("update", "sub/config/issuers", {"default": "new"})
+    assert await host.is_due(issued)
+    assert not await host.is_due(await host.issue())
+
+
+async def test_a_name_that_the_server_takes_later_is_no_longer_issued(server, host, monkeypatch):
+    monkeypatch.setattr("socket.gethostname", lambda: "wiki")
     with pytest.raises(InvalidRequest, match="name of this server"):
         await host.issue(LDAP, WIKI)
     assert await host.issue(LDAP)

@@ -109,10 +109,33 @@ async def test_no_other_account_is_taken_over(server):
         {"bound_service_account_namespace_selector": '{"matchLabels": {"team": "shop"}}'},
     ],
 )
-async def test_another_role_is_no_machine(server, role):
+@pytest.mark.parametrize("is_marked", [True, False], ids=["new", "from 0.11.0"])
+async def test_a_machine_whose_role_was_edited_can_be_removed(server, role, is_marked):
     await add(server)
+    if not is_marked:
+        (alias,) = (await server.call("read", "identity/entity/name/machine-web")).data["aliases"]
+        body = {"custom_metadata": {"kubernetes_object_names": "unique"}}
+        await server.call("update", f"identity/entity-alias/id/{alias['id']}", body)
     await server.call("update", "auth/kubernetes/role/web", role)
-    assert (await server.call("read", "identity/machine")).data["machines"] == []
+    assert [each["name"] for each in (await server.call("read", "identity/machine")).data["machines"]] == ["web"]
+    await server.call("update", f"{WEB}/remove")
+    for path in ("auth/kubernetes/role/web", "identity/entity/name/machine-web"):
+        with pytest.raises(NotFound):
+            await server.call("read", path)
+
+
+HANDWRITTEN = {
+    "bound_service_account_names": "web",
+    "bound_service_account_namespaces": "shop",
+    "alias_name_source": "serviceaccount_name",
+    "audience": "other",
+}
+
+
+async def test_another_role_is_no_machine(server):
+    await add(server, name="api")  # for the same service account
+    await server.call("update", "auth/kubernetes/role/web", HANDWRITTEN)
+    assert [each["name"] for each in (await server.call("read", "identity/machine")).data["machines"]] == ["api"]
     with pytest.raises(NotFound):
         await server.call("update", f"{WEB}/remove", {"mount": "kubernetes"})
 
@@ -174,8 +197,7 @@ async def test_another_role_causes_warnings_only_if_it_admits_the_account(server
 
 @pytest.mark.parametrize("is_machine", [True, False])
 async def test_a_removal_names_another_machine_with_the_same_name(server, is_machine):
-    await add(server)
-    await server.call("update", "auth/kubernetes/role/web", {} if is_machine else {"audience": "other"})
+    await (add(server) if is_machine else server.call("update", "auth/kubernetes/role/web", HANDWRITTEN))
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", "auth/approle/role/web")
     warnings = (await server.call("update", f"{WEB}/remove")).warnings

@@ -11,7 +11,7 @@ import pytest
 from caveau.common.errors import InvalidRequest
 from caveau.framework import Response
 from caveau.framework.totp import Totp
-from caveau.server.identity.store import refresh_grants
+from caveau.server.identity.store import browsers, refresh_grants
 from caveau.tests.server.harness import Server
 from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
 from caveau.tests.server.identity.passkeys.authenticator import ORIGIN, Authenticator
@@ -604,3 +604,58 @@ async def test_access_can_be_removed_after_the_server_has_moved_to_the_applicati
     await server.call("update", "sys/config/address", {"address": f"{APP}:8200"})
     await server.call("update", CLIENT, {"assignments": []})
     assert await ann.status() == 403
+
+
+# What a logout or a new requirement leaves
+
+
+async def test_a_logout_revokes_the_codes_of_only_that_browser(http, monkeypatch):
+    monkeypatch.setattr(browsers, "_CODES_PER_PAGE", 1)
+    visitors = [Visitor(http), Visitor(http)]
+    for visitor in visitors:
+        await visitor.log_in("ann")
+    callbacks = [(visitor, await visitor.callback()) for visitor in (visitors[0], *visitors)]
+    await replace(visitors[0], token="").post("identity/oidc/browser/logout")
+    statuses = [(await visitor.status(callback), await visitor.status()) for visitor, callback in callbacks]
+    assert statuses == [(302, 302), (302, 302), (302, 200)]
+
+
+async def test_the_logout_at_an_application_needs_no_cookie_of_the_server(ann, http):
+    other, stolen = await Visitor(http).enter("ann"), replace(ann, cookies=dict(ann.cookies))
+    for _ in range(2):
+        assert await ann.status("/.caveau/logout") == 302
+    assert (await stolen.status(), await other.status()) == (302, 200)
+
+
+@pytest.mark.parametrize(("pasted", "status"), [("ann", 200), ("bob", 302)])
+async def test_a_pasted_token_ends_the_logins_of_another_user(ann, server, pasted, status):
+    await replace(ann, token=await log_in(server, pasted)).post("identity/oidc/browser/logout", {"keep_own": True})
+    assert await ann.status() == status
+
+
+async def test_only_the_first_holder_of_an_email_address_has_it_in_the_header(ann, http, server):
+    for name in ("ann", "bob"):
+        await server.call("update", f"identity/entity/name/{name}", {"metadata": {"email": "ann@example.com"}})
+    visitors = ann, await Visitor(http).enter("bob")
+    assert [(await visitor.open()).headers["remote-email"] for visitor in visitors] == ["ann@example.com", ""]
+
+
+@pytest.mark.parametrize("is_optional", [False, True])
+async def test_requiring_a_second_factor_ends_the_logins_without_one(ann, http, server, is_optional):
+    bob, wiki, totp = await Visitor(http).enter("bob"), await add_wiki(ann), Totp("JBSWY3DPEHPK3PXPJBSWY3DPEHPK3PXP")
+    earlier_code = await wiki.callback()
+    method = (await server.call("update", "identity/mfa/method/totp", {"issuer": "home"})).data["method_id"]
+    key = {"method_id": method, "entity_id": server.ids["ann"], "key": totp.key}
+    await server.call("update", "identity/mfa/method/totp/admin-generate", key)
+    rule = {"mfa_method_ids": method, "identity_entity_ids": server.ids["ann"], "with_key_only": is_optional}
+    await server.call("update", "identity/mfa/login-enforcement/ann", rule)
+    assert (await ann.status(), await bob.status()) == (200 if is_optional else 302, 200)
+    if is_optional:
+        return
+    assert await wiki.status(earlier_code) == 403
+    assert (await wiki.authorize()).json["error"] == "login_required"
+    pending = (await ann.post("auth/userpass/login/ann", {"password": PASSWORD})).json["auth"]["mfa_requirement"]
+    payload = {method: [totp.code(totp.counter(server.clock.time()))]}
+    login = await ann.post("sys/mfa/validate", {"mfa_request_id": pending["mfa_request_id"], "mfa_payload": payload})
+    ann.token = login.json["auth"]["client_token"]
+    await ann.enter()

@@ -173,12 +173,23 @@ class History:
             self.entities.append(auth["entity_id"])
             (alias,) = (await self.server.call("read", ENTITY + auth["entity_id"])).data["aliases"]
             self.alias = SimpleNamespace(id=alias["id"], entity_id=auth["entity_id"])
-        self.last_aliases[self.name] = self.alias
+        self.last_aliases[self.name] = self.sessions[-1].alias = self.alias
 
     def sessions_of(self, entity):
-        """State the rule: a session is its entity's, and that of the last alias that had its name."""
-        owned = (each for each in self.sessions if entity in (each.entity_id, self.last_aliases[each.name].entity_id))
-        return {each.accessor for each in owned}
+        """State the rule: a session is its entity's, its alias's, and that of the last alias that had its name."""
+        return {
+            each.accessor
+            for each in self.sessions
+            if entity in (each.entity_id, each.alias.entity_id, self.last_aliases[each.name].entity_id)
+        }
+
+    def possible_sessions_of(self, entity):
+        """An alias that has had a session's name in between may be its user's too."""
+        return self.sessions_of(entity) | {
+            each.accessor
+            for index, each in enumerate(self.sessions)
+            if any((later.name, later.alias.entity_id) == (each.name, entity) for later in self.sessions[index:])
+        }
 
     async def _new_entity(self):
         self.entities.append((await self.server.call("update", "identity/entity")).data["id"])
@@ -208,7 +219,7 @@ class History:
         source, target = self.alias.entity_id, await self._new_entity()
         await self.server.call("update", "identity/entity/merge", {"from_entity_ids": source, "to_entity_id": target})
         self.entities.remove(source)
-        for each in (*self.sessions, *self.last_aliases.values()):
+        for each in (*self.sessions, *(session.alias for session in self.sessions)):
             each.entity_id = target if each.entity_id == source else each.entity_id
 
     async def reuse(self):
@@ -218,7 +229,7 @@ class History:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("order", [list, reversed])  # A revocation hides what a later one would do to its sessions.
-async def test_a_login_belongs_to_the_last_alias_that_had_its_name(server, order):
+async def test_a_session_belongs_to_its_alias_and_to_the_last_one_that_had_its_name(server, order):
     await server.call("update", "sys/auth/approle", {"type": "approle"})
     await server.call("update", ROLE, {"bind_secret_id": False, "secret_id_bound_cidrs": "127.0.0.0/8"})
     # A shorter sequence is one that starts with "reuse", which changes nothing there.
@@ -228,13 +239,15 @@ async def test_a_login_belongs_to_the_last_alias_that_had_its_name(server, order
         for change in changes:
             await getattr(history, change)()
             await history.log_in()
+        listed = {}
         for entity in history.entities:
-            listed = (await server.call("read", f"{ENTITY}{entity}/sessions")).data["sessions"]
-            assert {each["accessor"] for each in listed} == history.sessions_of(entity), changes
+            sessions = (await server.call("read", f"{ENTITY}{entity}/sessions")).data["sessions"]
+            listed[entity] = {each["accessor"] for each in sessions}
+            assert history.sessions_of(entity) <= listed[entity] <= history.possible_sessions_of(entity), changes
         valid = history.sessions
         for entity in order(history.entities):
             await server.call("update", f"{ENTITY}{entity}/sessions/revoke", {"all": True})
-            expected = [each for each in valid if each.accessor not in history.sessions_of(entity)]
+            expected = [each for each in valid if each.accessor not in listed[entity]]
             assert [each for each in valid if await server.alive(each.client_token)] == expected, changes
             valid = expected
 
@@ -381,3 +394,28 @@ async def test_two_spellings_that_have_left_one_entity_are_both_remembered(serve
     assert not await server.alive(tokens[revoked])
     await server.call("delete", ENTITY + server.ann)
     assert not await server.tenant.identity.former_logins.named(server.tenant.store, accessor, "ann", None)
+
+
+@pytest.mark.parametrize("event", EVENTS)
+async def test_a_user_keeps_their_earlier_sessions_if_a_new_user_gets_their_name(server, event):
+    earlier, ann = await log_in(server, "ann"), await move(server)
+    await server.call("update", "auth/userpass/users/asmith", {"password": PASSWORD})
+    await server.call("update", f"{ALIAS}/id/{server.alias}", {"name": "asmith"})
+    await move(server)
+    newcomer = await log_in(server, "ann")
+    await server.call("update", f"{ENTITY}{ann}/{event}", EVENTS[event])
+    assert (await server.alive(earlier), await server.alive(newcomer)) == (False, True)
+
+
+@pytest.mark.parametrize("change", ["move", "rename"])
+async def test_a_client_keeps_its_token_and_leases_when_it_changes_its_own_alias(server, change):
+    """Terraform's provider sends this with a child of its login's token, and then goes on."""
+    token = await server.token(by=await log_in(server, "ann"))
+    lease_id = (await server.call("update", "ssh/creds/a", {"ip": "10.0.0.1"}, token)).lease_id
+    entity = (await server.call("update", "identity/entity", token=token)).data["id"]
+    alias = {"name": "ann", "mount_accessor": server.accessor, "canonical_id": server.ann}
+    alias |= {"canonical_id": entity} if change == "move" else {"name": "asmith"}
+    await server.call("update", f"{ALIAS}/id/{server.alias}", alias, token)
+    await server.reap()
+    assert (await server.call("read", f"{ALIAS}/id/{server.alias}", token=token)).data.items() >= alias.items()
+    assert await server.call("update", "sys/leases/lookup", {"lease_id": lease_id})

@@ -66,6 +66,12 @@ NOT_DAMAGED = {
     "sys/certificate": "has the server's own TLS certificate, and grants nothing",
     "identity/machine-certificates": "a revocation warns if it is damaged: see machines/test_certificates.py",
     "sys/external-keys": "has settings without an index",
+    "sys/disabled-ca": "a certificate login fails if it is damaged: see test_certificate_revocations.py",
+    "sys/disabled-ca-data": "likewise",
+    "identity/suspended-groups": "all requests of the entity fail if it is damaged: see test_suspended_groups.py",
+    "identity/email": "decides only whether an address counts as verified: see test_email_addresses.py",
+    "identity/email-index": "likewise",
+    "identity/shared-email": "only leads to a problem, and grants nothing",
 }
 ONLY_TRACE = re.compile("/sys/lease/id/ssh/|/identity/former-login/")
 """Without a copy of such a record, the one credential that it leads to stays valid: see docs/details/repair.md."""

@@ -1,0 +1,135 @@
+"""Disabling an auth method ends what its external groups allow, but not what they require or deny."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+import jwt
+import pytest
+from caveau.common.errors import PermissionDenied, StorageDamaged
+from caveau.tests.server.damaging import damage
+from caveau.tests.server.harness import Server
+from caveau.tests.server.identity.accounts import PASSWORD, add_user, allow, log_in
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
+
+KEY = ec.generate_private_key(ec.SECP256R1())
+STAFF = "identity/group/name/staff"
+
+
+class Office(Server):
+    """Ann has a password, and logs in through an identity provider that puts her in the external group ``staff``."""
+
+    async def write(self, path, /, **data):
+        return (await self.call("update", path, data)).data
+
+    async def log_in_with_sso(self, *groups):
+        claims = {"sub": "ann", "aud": "caveau", "groups": groups, "nbf": 1, "exp": 2**32}
+        await self.call("update", "auth/sso/login", {"role": "any", "jwt": jwt.encode(claims, KEY, "ES256")}, "")
+
+    async def require_mfa(self, group):
+        method = (await self.write("identity/mfa/method/totp", issuer="home"))["method_id"]
+        await self.write("identity/mfa/method/totp/admin-generate", method_id=method, entity_id=self.ann)
+        await self.write("identity/mfa/login-enforcement/staff", mfa_method_ids=method, identity_group_ids=group)
+
+    async def needs_mfa(self):
+        login = await self.call("update", "auth/userpass/login/ann", {"password": PASSWORD}, "")
+        return bool(login.auth.get("mfa_requirement"))
+
+    async def readable(self):
+        token, names = await log_in(self, "ann"), []
+        for name in ("own", "staff", "denied"):
+            with suppress(PermissionDenied):
+                names += [name] if await self.call("read", f"kv/{name}", token=token) else []
+        return names
+
+    async def restore(self):
+        (id_,) = (await self.call("list", "sys/deletions")).data["keys"]
+        await self.write(f"sys/deletions/{id_}/restore")
+
+
+@pytest.fixture
+async def server():
+    server = await Office(keep_deleted_for=3600).start(("kv",))
+    for name in ("own", "staff", "denied"):
+        await server.write(f"kv/{name}", value="a")
+    server.ann = await add_user(server, "ann", allow("kv/own", "kv/denied"))
+    await server.write("sys/auth/sso", type="jwt")
+    public_key = KEY.public_key().public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo).decode()
+    await server.write("auth/sso/config", jwt_validation_pubkeys=[public_key], jwt_supported_algs="ES256")
+    role = {"role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": "caveau"}
+    await server.write("auth/sso/role/any", **role)
+    await server.policy("staff", allow("kv/staff") + 'path "kv/denied" { capabilities = ["deny"] }')
+    server.staff = (await server.write(STAFF, type="external", policies="staff"))["id"]
+    accessor = server.tenant.router["auth/sso/"].entry.accessor
+    alias = await server.write("identity/group-alias", name="staff", mount_accessor=accessor, canonical_id=server.staff)
+    server.group_alias = alias["id"]
+    await server.write("identity/entity-alias", name="ann", mount_accessor=accessor, canonical_id=server.ann)
+    await server.log_in_with_sso("staff")
+    yield server
+    await server.core.stop()
+
+
+@pytest.mark.parametrize("through_parent", [False, True])
+async def test_the_password_alone_does_not_log_in_after_the_method_is_disabled(server, through_parent):
+    parent = (await server.write("identity/group/name/all", member_group_ids=server.staff))["id"]
+    await server.require_mfa(parent if through_parent else server.staff)
+    await server.call("delete", "sys/auth/sso")
+    assert await server.needs_mfa()
+    entity = (await server.call("read", f"identity/entity/id/{server.ann}")).data
+    assert (entity["group_ids"] or [], set(entity["suspended_group_ids"])) == ([], {server.staff, parent})
+
+
+async def test_the_group_denies_as_before_and_allows_nothing(server):
+    assert await server.readable() == ["own", "staff"]
+    await server.call("delete", "sys/auth/sso")
+    assert await server.readable() == ["own"]
+    await server.restore()
+    assert await server.readable() == ["own"]
+    await server.log_in_with_sso("staff")
+    assert await server.readable() == ["own", "staff"]
+
+
+async def test_a_deny_rule_still_has_the_name_of_the_group_in_its_template(server):
+    await server.write("kv/staff", value="a")
+    template = f"kv/{{{{identity.groups.ids.{server.staff}.name}}}}"
+    await server.policy("ann", allow("kv/*") + f'path "{template}" {{ capabilities = ["deny"] }}')
+    await server.call("delete", "sys/auth/sso")
+    assert await server.readable() == ["own"]
+
+
+async def log_in_without_the_group(server):
+    await server.restore()
+    await server.log_in_with_sso()
+
+
+async def delete_the_group(server):
+    await server.call("delete", STAFF)
+
+
+async def delete_its_alias(server):
+    await server.call("delete", f"identity/group-alias/id/{server.group_alias}")
+    await server.needs_mfa()  # As in Vault, the members of such a group leave it at their next login.
+
+
+@pytest.mark.parametrize("end", [log_in_without_the_group, delete_the_group, delete_its_alias])
+async def test_the_restrictions_end_when_somebody_removes_them(server, end):
+    await server.require_mfa(server.staff)
+    await server.call("delete", "sys/auth/sso")
+    await end(server)
+    assert not await server.needs_mfa()
+    assert await server.readable() == ["own", "denied"]
+
+
+async def test_a_merge_carries_the_restrictions_along(server):
+    await server.call("delete", "sys/auth/sso")
+    target = (await server.write("identity/entity", policies="ann"))["id"]
+    await server.write("identity/entity/merge", from_entity_ids=server.ann, to_entity_id=target)
+    assert await server.readable() == ["own"]
+
+
+async def test_a_damaged_record_lifts_nothing(server):
+    await server.call("delete", "sys/auth/sso")
+    await damage(server, f"suspended-groups/{server.ann}")
+    with pytest.raises(StorageDamaged):
+        await server.readable()
