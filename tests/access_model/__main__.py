@@ -11,10 +11,12 @@ import subprocess
 import sys
 import tempfile
 import time
+from contextlib import chdir
 from pathlib import Path
 
-from caveau.tests.access_model.machine import Search
+from caveau.tests.access_model.manual import PAGE
 from caveau.tests.access_model.run import describe, replay, shorten
+from caveau.tests.access_model.search import Search
 from caveau.tests.support import released
 
 
@@ -26,9 +28,8 @@ def _run_in_release(release, arguments):
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         released.unpack(folder, release)
-        tests = released.installed(released.V0_10) / "caveau/tests"  # Its module paths also fit earlier releases.
-        for package in ("access_model", "support"):
-            shutil.copytree(tests / package, folder / "caveau/tests" / package, dirs_exist_ok=True)
+        shutil.copytree(Path(__file__).parent, folder / "caveau/tests/access_model", dirs_exist_ok=True)
+        shutil.copy(Path(__file__).parents[2] / PAGE, folder / "caveau" / PAGE)
         return subprocess.call([*released.python(folder), "-P", "-m", __package__, *arguments, "--release="])
 
 
@@ -64,14 +65,16 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--seconds", type=float, default=60)
     parser.add_argument("--seed", default="0")
-    parser.add_argument("--release", help="a name in tests/support/released.py, 39766766 or later")
+    parser.add_argument("--release", help="a name in tests/support/released.py, 981a1fbcb or later")
     parser.add_argument("--replay", type=Path, help="a file with a printed sequence, to shorten and explain")
     options = parser.parse_args()
     if options.release:
         return _run_in_release(options.release, sys.argv[1:])
     logging.disable(logging.WARNING)
     gc.freeze()  # Otherwise each collection scans all imported modules.
-    return 1 if (_replay if options.replay else _search)(options) else 0
+    options.replay = options.replay and options.replay.absolute()
+    with tempfile.TemporaryDirectory() as folder, chdir(folder):  # A lockdown leaves a file in the working directory.
+        return 1 if (_replay if options.replay else _search)(options) else 0
 
 
 if __name__ == "__main__":

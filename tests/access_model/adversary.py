@@ -74,7 +74,7 @@ class Adversary:
                 token.expires = self._client.now + reply.auth["lease_duration"]
         for token, task in children:
             for reply in (await task)[0]:
-                logins.record_token(self._world, "racing child", reply.auth, token.account, parent=token)
+                logins.record_token(self._world, "racing child", reply.auth, creator=token)
         for account, task in attempts:
             replies, still_works = await task
             # If the login still works, any of these may have come after the request. Otherwise all came before it.
@@ -94,7 +94,7 @@ class Adversary:
         if requirement := reply.auth.get("mfa_requirement"):
             logins.record_pending(self._world, "racing login", account, requirement)
         elif reply.auth["entity_id"] == self._entity:  # Otherwise it came after the removal of the alias.
-            logins.record_token(self._world, "racing login", reply.auth, account, is_login=True)
+            logins.record_token(self._world, "racing login", reply.auth, account=account)
 
     @contextmanager
     def _exhausted_quota(self):
@@ -109,10 +109,8 @@ class Adversary:
         self._change_quota("delete")
 
     def _change_quota(self, method, **settings):
-        namespace, self._client.namespace = self._client.namespace, ""
-        with self._address("127.0.0.3"):
+        with self._client.inside(""), self._address("127.0.0.3"):
             self._client.root(method, _QUOTA, **settings)
-        self._client.namespace = namespace
 
     @contextmanager
     def _address(self, address):

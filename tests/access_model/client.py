@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import time
+from contextlib import AsyncExitStack, contextmanager
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +16,7 @@ from caveau.common.errors import CaveauError
 from caveau.server.apply import applier, exporter
 from caveau.server.apply.internal_api import InternalApi
 from caveau.tests.server.harness import Server, SlowStore
+from caveau.tests.server.overhttp import serving
 
 DAY = 86400
 ADDRESS = "127.0.0.1"
@@ -29,6 +31,9 @@ class Reply(NamedTuple):
     data: dict
     auth: dict
     messages: tuple[str, ...]  # warnings, or the error
+    lease_id: str = ""
+    lease_duration: int = 0
+    wrap_info: object = None
 
     def __bool__(self):
         return self.status < 400
@@ -50,7 +55,7 @@ class _Loop(asyncio.SelectorEventLoop):
 class Client:
     """Sends requests to ``namespace``. If ``log`` is a list, it receives the method, path and reply of each request.
 
-    ``address`` is only the client address that the server sees: these requests use no socket.
+    ``address`` is only the client address that the server sees: only ``browse`` uses a socket.
     """
 
     def __init__(self):
@@ -62,8 +67,10 @@ class Client:
         self._server = self.run(Server(SlowStore(), keep_deleted_for=1000 * DAY).start())
         self.root_token = self._server.root
         self._posted, self._receiver = [], None
+        self._http, self._exit_stack, self._peak_time = None, AsyncExitStack(), 0.0
 
     def close(self):
+        self.run(self._exit_stack.aclose())
         self.run(self._server.seal())
         if self._receiver:
             self.run(self._receiver.cleanup())
@@ -73,6 +80,21 @@ class Client:
     @property
     def now(self):
         return self._server.clock.time()
+
+    @property
+    def latest_time(self):
+        """The latest time that the clock has shown."""
+        return max(self._peak_time, self.now)
+
+    def set_back(self, seconds):
+        self._peak_time = self.latest_time
+        self._server.clock.step(-seconds)
+
+    @contextmanager
+    def inside(self, namespace):
+        usual, self.namespace = self.namespace, namespace
+        yield
+        self.namespace = usual
 
     def wait(self, seconds):
         """Advance the clock, and expire what is due, as the server's background task would."""
@@ -92,15 +114,34 @@ class Client:
         ignored = "core/keyring", "core/entity-index"
         return {key: value for key, value in self._server.store.copy().items() if key not in ignored}
 
-    async def request(self, token, method, path, headers=None, /, **data):
+    async def request(self, token, method, path, headers=None, certificates=(), /, **data):
         """Send a request without logging it. ``token`` is empty for an unauthenticated one."""
         fields = {"namespace": self.namespace, "headers": headers or {}, "remote_address": self.address}
         try:
-            response = await self._server.call(method, path, data, token, **fields)
+            response = await self._server.call(method, path, data, token, peer_certificates=certificates, **fields)
         except CaveauError as error:
             return Reply(error.status, {}, {}, (str(error),))
         body = orjson.loads(orjson.dumps(response.data)) or {}
-        return Reply(response.status or 200, body, response.auth or {}, tuple(response.warnings))
+        lease = response.lease_id, response.lease_duration
+        return Reply(
+            response.status or 200, body, response.auth or {}, tuple(response.warnings), *lease, response.wrap_info
+        )
+
+    def present(self, certificate, path):
+        """Send a request with a client certificate."""
+        return self.run(self.request("", "update", path, None, (certificate,)))
+
+    def browse(self, cookies, method, path, body=None, token="", **headers):
+        """Send a request over HTTP, and update ``cookies`` from the response."""
+        self._http = self._http or self.run(self._exit_stack.enter_async_context(serving(self._server)))
+        cookie = "; ".join(f"{name}={value}" for name, value in cookies.items())
+        response = self.run(self._http.request(method, path, body, token, cookie=cookie, **headers))
+        if path.startswith("/v1/"):
+            self.record("update", path.removeprefix(f"/v1/{self.namespace}"), Reply(response.status, {}, {}, ()))
+        if "set-cookie" in response.headers:
+            name, _, value = response.headers["set-cookie"].partition(";")[0].partition("=")
+            cookies[name] = value
+        return response
 
     def record(self, method, path, reply):
         if self.log is not None:

@@ -9,35 +9,74 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from urllib.parse import parse_qs, urlsplit
 
+from caveau.tests.access_model.exceptions import MayEnd
+from caveau.tests.access_model.manual import Row
+
 TOTP_PERIOD_SECONDS = 30
+
+
+@dataclass
+class Origin:
+    """How a credential was obtained, as recorded when it was issued. Only a merge or the loss of a parent changes it.
+
+    ``user`` differs from ``entity`` if a user has created a token for another entity. ``has_mfa`` is None if the model
+    cannot know whether the login has proved a second factor.
+    """
+
+    entity: str = ""
+    user: str = ""
+    account: object = None
+    alias: object = None
+    login_name: str = ""
+    has_mfa: bool | None = False
+    browser: object = None
+
+    @property
+    def owners(self):
+        return {self.entity, self.user} - {""}
+
+    @property
+    def mount(self):
+        return self.account.mount if self.account else None
 
 
 @dataclass(eq=False)
 class Credential:
-    """``sources`` holds tuples such as ``("entity", ID)``. When an operation ends a source, the credential must stop
-    working. ``use`` presents it to the server, and returns a true value if the server accepts it.
+    """``use`` presents it to the server, and returns a true value if the server accepts it. Unless it ``is_reusable``,
+    only ``peek`` can tell whether it works without using it up.
+
+    It is revoked with its ``parent``. If it ``is_bound``, it also expires with that.
     """
 
+    row: Row
     kind: str
     name: str
-    entity: str
-    sources: set[tuple]
+    origin: Origin
     use: Callable[[], object] | None = None
     expires: float = math.inf
-    ended_by: str = ""  # the operation after which it must not work
-    rejected: bool = False  # whether the server has rejected it since it ended
-    may_end: bool = False  # for a factor or webhook: whether an authorized operation may have removed it
+    parent: Credential | None = None
+    is_bound: bool = True
+    is_reusable: bool = False
+    peek: Callable[[], object] | None = None
+    suspension: Callable[[], str] | None = None  # returns what suspends it, besides the events in its row
     secret: object = None
-    outlives_expiry: bool = False  # whether it stays valid when a token in ``sources`` expires
+    ended_by: str = ""  # the operation after which it must not work
+    may_end: MayEnd | None = None
+    rejected: bool = False  # whether the server has rejected it since it ended
+
+    @property
+    def entity(self):
+        return self.origin.entity
 
     @property
     def label(self):
         return self.kind
 
+    def lineage(self):
+        return [self, *(self.parent.lineage() if self.parent else ())]
+
     def deadline(self):
-        """Return when it expires, together with the tokens from which it was derived."""
-        tokens = [source[1] for source in self.sources if source[0] == "from" and not self.outlives_expiry]
-        return min([self.expires, *(token.expires for token in tokens)])
+        return min(self.expires, self.parent.deadline() if self.parent and self.is_bound else math.inf)
 
 
 @dataclass(eq=False)
@@ -45,18 +84,17 @@ class Token(Credential):
     is_login: bool = False  # whether a login issued it
     batch: bool = False
     accessor: str = ""
-    parent: Token | None = None
-    creator: Token | None = None  # its parent, even if it has become an orphan
     account: object = None  # with which it, or the token that created it, logged in
     deletions: int = 0  # of that account, at the time
     mount_path: str = ""  # likewise
     policies: frozenset[str] = frozenset()  # including those of the entity, when it was last looked up
     token_policies: tuple[str, ...] = ()
+    ancestors_policies: frozenset[str] = frozenset()  # of the tokens of the same entity that it descends from
     works: bool = True
 
     @property
     def label(self):
-        return "batch token" if self.batch else "token"
+        return "batch token" if self.batch else self.kind
 
     @property
     def direct(self):
@@ -73,16 +111,19 @@ class Token(Credential):
         first = self.lineage()[-1]
         return first if first.is_login else None
 
-    def lineage(self):
-        return [self, *(self.parent.lineage() if self.parent else ())]
+    def has_lost_login(self, world):
+        """Return whether the account with which its session logged in is gone, or is no longer that user's."""
+        if (login := self.login) is None:
+            return False
+        account = login.account
+        is_same_user = world.people.entity_of(account) == login.entity
+        return not (account.mount.enabled and account.deletions == login.deletions and is_same_user)
 
 
 @dataclass(eq=False)
 class Webhook(Credential):
-    """``login`` is the token of the login that assigned ``token_policies``, if one did."""
-
     token_policies: tuple[str, ...] = ()
-    login: Token | None = None
+    follows_account: bool = False  # whether its account has assigned those policies, and not a token role
     excess: set[str] = field(default_factory=set)  # the paths that it last delivered although it should not
 
 
@@ -94,7 +135,7 @@ class App:
 
     def code(self, client):
         """Return an unused code, after waiting for the next one if necessary."""
-        if client.now // TOTP_PERIOD_SECONDS == self._counter:
+        while client.now // TOTP_PERIOD_SECONDS <= self._counter:
             client.wait(TOTP_PERIOD_SECONDS)
         self._counter = int(client.now // TOTP_PERIOD_SECONDS)
         digest = hmac.digest(base64.b32decode(self.key + "=" * (-len(self.key) % 8)), self._counter.to_bytes(8), "sha1")
@@ -113,8 +154,6 @@ class Ledger:
         self.operation = ""  # the one in progress
 
     def add(self, credential):
-        if credential.entity:
-            credential.sources.add(("entity", credential.entity))
         number = 1 + sum(other.name.rpartition("#")[0] == credential.name for other in self.all)
         credential.name += f"#{number}"
         self.all.append(credential)
@@ -128,31 +167,28 @@ class Ledger:
             if each.kind == kind and not each.ended_by and entity in (None, each.entity)
         }
 
-    def live_names(self, kind):
-        """Like ``live``, without the numbers."""
-        return {name.rpartition("#")[0] for name in self.live(kind)}
-
-    def end(self, *source, spare=None, kept=()):
-        """End what depends on ``source``, except what is from ``kept`` tokens or from the session of ``spare``."""
-        spared = {("from", token) for token in (*kept, *(spare.lineage() if spare else ()))}
-        for credential in self.all:
-            if source in credential.sources and not credential.ended_by and not spared & credential.sources:
-                self.finish(credential)
-
     def finish(self, credential):
-        credential.ended_by = credential.ended_by or self.operation
-        self.end("from", credential)
+        if not credential.ended_by:
+            credential.ended_by = self.operation
+            for child in self._children_of(credential):
+                self.finish(child)
+
+    def excuse(self, credential, reason):
+        """Record that a credential may have ended. The next check finds out whether it has."""
+        credential.may_end = reason
+        for child in self._children_of(credential):
+            self.excuse(child, reason)
+
+    def _children_of(self, credential):
+        return [each for each in self.all if each.parent is credential]
 
     def merge(self, source, target):
         """Give the credentials of the entity ``source`` to ``target``."""
-        for credential in self.all:
-            credential.entity = target if credential.entity == source else credential.entity
-            credential.sources = {
-                tuple(target if part == source else part for part in each) for each in credential.sources
-            }
+        for origin in (credential.origin for credential in self.all):
+            origin.entity, origin.user = (target if id_ == source else id_ for id_ in (origin.entity, origin.user))
 
     def release_factors(self, entity, *kinds):
         """Record that an authorized operation may have removed these kinds of an entity's factors."""
         for credential in self.all:
             if credential.entity == entity and credential.kind in kinds:
-                credential.may_end = True
+                self.excuse(credential, MayEnd.REMOVED_BY_PERMISSION)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+APPROVERS = "approvers"  # a group that no operation changes
+
 
 class Directory:
     """``grants`` maps a holder's ID, a ``KvMount`` and a path to a level. ``secrets`` lists mounts and paths."""
@@ -11,30 +13,14 @@ class Directory:
             id_: client.root("read", f"identity/entity/id/{id_}").data for id_ in client.listing("identity/entity/id")
         }
         self.groups = {info["name"]: id_ for id_, info in client.listing("identity/group/id").items()}
+        self.groups.pop(APPROVERS, None)
         self.two_factor = {id_ for id_, status in client.listing("identity/mfa/status").items() if status["enabled"]}
-        self.aliases = {
-            (alias["mount_accessor"], alias["name"].lower()): alias
-            for entity in self.entities.values()
-            for alias in entity["aliases"] or ()
-        }
         self.grants, self.secrets = {}, []
         for mount in kv_mounts:
             if mount.enabled:
                 for grant in client.root("read", "sys/grants", path=mount.path).data["grants"]:
                     self.grants[grant["id"], mount, grant["path"].removeprefix(mount.path)] = grant["level"]
                 self.secrets += [(mount, path) for path in client.listing(mount.api_path("", "metadata"), "scan")]
-
-    def alias_of(self, account):
-        return self.aliases.get((account.mount.accessor, account.username))
-
-    def entity_of(self, account):
-        """Return the ID of the entity that an account logs in as, or an empty string."""
-        alias = self.alias_of(account)
-        return alias["canonical_id"] if alias else ""
-
-    def successor_of(self, entity):
-        """Return the ID of the entity into which ``entity`` was merged, or else its own."""
-        return next((id_ for id_, each in self.entities.items() if entity in (each["merged_entity_ids"] or ())), entity)
 
     def holders_of(self, entity):
         """Return the IDs of an entity and of all its groups."""

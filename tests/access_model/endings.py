@@ -27,7 +27,7 @@ class Person:
 
     def __init__(self, world, account):
         self.world, self.client, self.account = world, world.client, account
-        self.entity, self.password = world.directory.entity_of(account), account.password
+        self.entity, self.password = world.people.entity_of(account), account.password
         self.apps, self.passkeys, self.codes = (
             [each.secret for each in world.ledger.live(kind, self.entity).values()]
             for kind in ("app", "passkey", "recovery codes")
@@ -129,7 +129,7 @@ class Person:
 
 
 def _people(world):
-    accounts = {world.directory.entity_of(each): each for each in world.accounts.values() if each.mount.enabled}
+    accounts = {world.people.entity_of(each): each for each in world.accounts.values() if each.mount.enabled}
     return [Person(world, account) for entity, account in accounts.items() if entity and account.exists]
 
 

@@ -1,15 +1,22 @@
-"""Logs in as a real user would, with the factors that the user holds."""
+"""Logs in as a real user would, with the factors that the user holds, and records what that issues."""
 
 from __future__ import annotations
 
-from caveau.tests.access_model.credentials import Credential, Token
+from dataclasses import replace
+
+from caveau.tests.access_model import manual
+from caveau.tests.access_model.credentials import Credential, Origin, Token
+from caveau.tests.access_model.exceptions import MayBeEasier
 
 _PENDING_LOGIN_TTL_SECONDS = 300
 
 
 def start(world, account):
     """Send an account's password. The reply has a token, or an ``mfa_requirement``."""
-    return world.client.post("", account.login_path, password=account.password)
+    reply = world.client.post("", account.login_path, password=account.password)
+    if reply and not world.people.alias_of(account):
+        world.meet_newcomers()
+    return reply
 
 
 def complete(world, entity, requirement, extra=None):
@@ -29,88 +36,83 @@ def complete(world, entity, requirement, extra=None):
     return client.post("", "sys/mfa/validate", mfa_request_id=requirement["mfa_request_id"], mfa_payload=payload)
 
 
-def sources_of(account, entity):
-    """Return the sources of a credential that lasts only while an account and its user stay as they are."""
-    return {("password", account), ("alias", account), ("logins", entity, account.mount), ("user", entity)}
+def origin_of(world, account, **fields):
+    """Return the origin of what is issued for an account at this moment."""
+    if not world.people.alias_of(account):
+        world.meet_newcomers()
+    alias = world.people.alias_of(account)
+    return Origin(alias.entity, alias.entity, account, alias, account.username, **fields)
 
 
-def record_token(world, name, auth, account, *, is_login=False, parent=None):
-    """Record a token that a login with ``account`` or the creation of a token returned."""
-    entity, batch = world.directory.successor_of(auth["entity_id"]), auth["token_type"] == "batch"
-    token = Token("token", name, entity, set(), secret=auth["client_token"], accessor=auth["accessor"], batch=batch)
-    token.parent = token.creator = parent
-    token.is_login, token.account, token.deletions = is_login, account, account.deletions
-    token.mount_path = account.mount.path
-    token.token_policies = tuple(auth["token_policies"])
+def record_token(world, name, auth, *, account=None, has_mfa=False, creator=None):
+    """Record a token that a login with ``account`` has returned, or that ``creator`` has created."""
+    entity, batch = world.people.successor_of(auth["entity_id"]), auth["token_type"] == "batch"
+    if account:
+        origin = origin_of(world, account, has_mfa=has_mfa)
+        assert origin.entity == entity, f"{name} has logged in as another user"
+    else:
+        origin = replace(creator.origin, entity=entity)
+    row = manual.BATCH_TOKEN if batch and account else manual.TOKEN
+    token = Token(row, "token", name, origin, parent=creator, is_reusable=True, secret=auth["client_token"])
+    token.accessor, token.batch, token.token_policies = auth["accessor"], batch, tuple(auth["token_policies"])
+    token.is_login, token.account = bool(account), account or creator.account
+    token.deletions, token.mount_path = token.account.deletions, token.account.mount.path
+    if creator and creator.entity == entity:
+        token.ancestors_policies = creator.ancestors_policies | {*creator.token_policies}
     token.expires = world.client.now + auth["lease_duration"]
     token.use = lambda: world.client.send(token.secret, "read", "auth/token/lookup-self")
-    token.sources |= {("sessions", entity), *(("from", each) for each in token.lineage())}
-    if is_login:
-        token.sources |= {("logins", entity, account.mount), ("sessions", account)}
-        token.sources.add(("mount", account.mount) if token.direct else ("batch logins", account.mount))
     return world.ledger.add(token)
 
 
-def lost_accounts(world, entity):
-    """Return the accounts whose alias an entity had last, and that have none now. They still count as its own."""
-    directory, lost = world.directory, []
-    for account in world.accounts.values():
-        if not directory.entity_of(account) and entity == directory.successor_of(account.last_entity):
-            # The directory lacks the entity that a check of the account's password has created since.
-            alias = {"alias_name": account.username, "alias_mount_accessor": account.mount.accessor}
-            if not world.client.send(world.client.root_token, "update", "identity/lookup/entity", **alias).data:
-                lost.append(account)
-    return lost
-
-
-def end_sessions(world, entity, spare=None, kept=()):
-    """End a user's sessions, including those that their accounts opened while they belonged to other entities."""
-    for source in (entity, *world.accounts_of(entity), *lost_accounts(world, entity)):
-        world.ledger.end("sessions", source, spare=spare, kept=kept)
-
-
-def end_webhooks(world, entity):
-    """End the webhooks of a user who is recovered. Their accounts' former entities may lose those without a login."""
-    accounts = [*world.accounts_of(entity), *lost_accounts(world, entity)]
-    for source in (entity, *accounts):
-        world.ledger.end("recovery", source)
-    former = {("recovery", world.directory.successor_of(id_)) for each in accounts for id_ in each.former_entities}
-    for webhook in world.webhooks.values():
-        webhook.may_end |= not webhook.login and not former.isdisjoint(webhook.sources)
-
-
-def add_token(world, actor, auth, account, **origin):
+def add_token(world, actor, auth, **origin):
     """Record a token, and hand it to ``actor``."""
-    world.actors[actor] = token = record_token(world, actor, auth, account, **origin)
+    world.actors[actor] = token = record_token(world, actor, auth, **origin)
     world.look_up(token)
     return token
 
 
+def obtain_lease(world, token):
+    client = world.client
+    if reply := client.post(token.secret, "ssh/creds/nas", ip="10.0.0.7"):
+        row = manual.BATCH_LEASE if token.row is manual.BATCH_TOKEN else manual.LEASE
+        lease = Credential(row, "lease", token.name, replace(token.origin), parent=token, is_reusable=True)
+        lease.use = lambda: client.post(client.root_token, "sys/leases/lookup", lease_id=reply.lease_id)
+        lease.secret, lease.expires = [reply.lease_id], client.now + reply.lease_duration
+        world.ledger.add(lease)
+
+
+def log_out_all(world, mount):
+    """Record that the stored tokens of an auth method are revoked, each as by a logout."""
+    for token in world.ledger.live("token").values():
+        if token.direct and token.origin.mount is mount and token.expires > world.client.now:
+            world.ledger.finish(token)
+
+
 def record_pending(world, kind, account, requirement):
     """Record a login that waits for MFA."""
-    entity = world.directory.entity_of(account)
-    pending = Credential(kind, account.actor, entity, sources_of(account, entity) | {("sessions", entity)})
-    pending.use, pending.secret = lambda: complete(world, pending.entity, requirement), account
+    pending = Credential(manual.PENDING_LOGIN, kind, account.actor, origin_of(world, account))
+    pending.use = lambda: complete(world, pending.entity, requirement)
     pending.expires = world.client.now + _PENDING_LOGIN_TTL_SECONDS
     world.ledger.add(pending)
 
 
-def resume(world, account, reply):
+def resume(world, account, reply, *, has_mfa=False):
     """Finish the login that returned ``reply``, and hand the token to the account's actor."""
     if requirement := reply.auth.get("mfa_requirement"):
-        reply = complete(world, world.directory.entity_of(account), requirement)
+        reply, has_mfa = complete(world, world.people.entity_of(account), requirement), True
     if reply.auth.get("client_token"):
-        add_token(world, account.actor, reply.auth, account, is_login=True)
+        add_token(world, account.actor, reply.auth, account=account, has_mfa=has_mfa)
 
 
-def allow_easier(world, accounts):
+def allow_easier(world, accounts, reason):
     """Record that these accounts may now need no more than what their auth mount requires.
 
     Their users may be left without a second factor, and can then enroll one with their other accounts.
     """
+    assert reason in MayBeEasier
     for account in accounts:
         account.difficulty = min(account.difficulty, int(account.mount.requires_2fa))
-        for other in world.accounts_of(entity) if (entity := world.directory.entity_of(account)) else ():
+        for other in world.accounts_of(entity) if (entity := world.people.entity_of(account)) else ():
             other.difficulty = min(other.difficulty, 1)
 
 
@@ -121,8 +123,8 @@ def sign_in(client, device):
 
 def add_passkey(world, entity, device, account):
     """Record a passkey, and separately its power to replace the password of ``account``."""
-    passkey = world.ledger.add(Credential("passkey", "passkey", entity, {("phone", entity)}, secret=device))
-    sources = {("from", passkey), ("password", account)}
-    login = Credential("passkey login", "passkey login", entity, sources, secret=(device, account))
-    login.use = lambda: sign_in(world.client, device)
+    origin = Origin(entity, entity, account)
+    passkey = world.ledger.add(Credential(manual.FACTOR, "passkey", "passkey", origin, secret=device))
+    login = Credential(manual.PASSKEY_LOGIN, "passkey login", "passkey login", replace(origin), parent=passkey)
+    login.use, login.secret = lambda: sign_in(world.client, device), device
     world.ledger.add(login)

@@ -52,11 +52,14 @@ DUTIES = {
 
 FIXED = DUTIES | {
     "admin": (Rule("*", (*EVERYTHING, "subscribe"), _ALL_EVENTS),),
-    "member": _rules("auth/token/create*", "sys/move", "sys/copy", "sys/control-group/*", "sys/events/*"),
+    "member": _rules(
+        "auth/token/create*", "sys/move", "sys/copy", "sys/control-group/*", "sys/events/*", "ssh/creds/*"
+    ),
     "all-sessions": _rules("identity/self/sessions/revoke"),
     "watch-account": (Rule(WATCHED[0], ("list", "subscribe"), _ALL_EVENTS),),
     "watch-identity": (Rule(WATCHED[1], ("list", "subscribe"), _ALL_EVENTS),),
     "no-self-service": (Rule("identity/mfa/self/*", ("deny",)),),
+    "no-diary": (Rule("secret/+/home/diary", ("deny",)),),
     "directory": (Rule("identity/*", READ),),
     "temporary": _rules("secret/*", "old/*", "moved/*"),
 }

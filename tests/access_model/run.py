@@ -10,55 +10,36 @@ from caveau.tests.access_model.endings import ENDINGS
 from caveau.tests.access_model.operations import OPERATIONS
 from caveau.tests.access_model.rules import audit, denials, dry_runs, factors, grants, lifetimes, webhooks
 from caveau.tests.access_model.step import Impossible, Step
+from caveau.tests.access_model.themes import UNDOING
 from caveau.tests.access_model.world import NAMESPACE, World, may_grant
-
-_OPENING = {
-    "grant": 6,
-    "attach_policy": 5,
-    "share_by_policy": 4,
-    "toggle_policy": 2,
-    "create_token": 4,
-    "add_passkey": 3,
-    "enable_app": 2,
-    "require_passkey": 1,
-    "require_2fa": 2,
-    "enforce": 2,
-    "respell_alias": 2,
-    "merge": 1,
-    "log_in_to_application": 4,
-    "log_in_to_application_with_role": 1,
-    "write_webhook": 2,
-    "change_alias": 2,
-    "reset_password": 1,
-}
-"""How often at most each operation populates a new world."""
-_UNDOING = ("restore_auth", "restore_secrets", "enable_entity", "recreate_account")
 
 
 class Run:
     """``sequence`` has the arguments of the world, and then each operation with its choices."""
 
-    def __init__(self, namespace, duties, audited):
+    def __init__(self, namespace, duties, audited, *, uses_secrets=True):
         self.world = World(namespace, duties, audited)
         self.sequence = [{"namespace": namespace, "duties": duties, "audited": audited}]
         self.violations = {}  # the first of each kind, with the sequence that led to it
         self.accepted = set()  # the method and path of each request by an operation that succeeded
-        self._prober, self._is_probed = grants.Prober(self.world), False
+        self._prober, self._is_probed = grants.Prober(self.world) if uses_secrets else None, False
         factors.check_logins(Step(self.world, "setup"))
 
     @classmethod
-    def populated(cls, random):
-        """Return a run in a random world, with many things for later operations to affect."""
-        duties = [duty for duty in policies.DUTIES if random.random() < 0.7]
-        run = cls(random.choice(["", "", NAMESPACE]), duties, audited=random.random() < 0.3)
-        for operation, most in _OPENING.items():
-            for _ in range(random.randint(0, most)):
+    def populated(cls, random, themes):
+        """Return a run in a random world, with things for the operations of these themes to affect."""
+        duties = [duty for duty in policies.DUTIES if random.random() < 0.8]
+        namespace, uses_secrets = random.choice(["", "", NAMESPACE]), any(theme.uses_secrets for theme in themes)
+        run = cls(namespace, duties, audited=random.random() < 0.2, uses_secrets=uses_secrets)
+        run.world.favourites = {name for theme in themes for name in theme.favourites.split()}
+        for operation in (name for theme in themes for name in theme.opening.split()):
+            if random.random() < 0.8:
                 run.perform(operation, random=random, usual_only=True, probe=False)
         return run
 
     def undo(self, random):
         """Bring back one of each kind of thing that is disabled or deleted."""
-        for operation in _UNDOING:
+        for operation in UNDOING.split():
             self.perform(operation, random=random)
 
     def end(self, ending, **choosing):
@@ -87,7 +68,8 @@ class Run:
             world.look()
             webhooks.check_deliveries(setup := Step(world, "setup"))
             self._collect(setup)
-            self._prober.probe()
+            if self._prober:
+                self._prober.probe()
         self._is_probed = probe
         step, before, time = Step(world, operation, **choosing), world.directory, client.now
         granters = {token for token in world.actors.values() if may_grant(token)}
@@ -111,6 +93,7 @@ class Run:
         if step.rehearsal:
             dry_runs.check_rehearsal(step)
         grants.check_changes(step, before, step.caller in granters)
+        lifetimes.check_aliases(step)
         lifetimes.check_credentials(step)
         # If a rejected operation made a login easier, the check after a later operation finds that.
         factors.check_logins(step, everyone=probe and any(reply for _, _, reply in requests))
@@ -119,6 +102,7 @@ class Run:
         factors.check_passkeys(step)
         if probe:
             webhooks.check_deliveries(step)
+        if probe and self._prober:
             old_access = self._prober.access
             self._prober.probe()
             grants.check_access(step, self._prober.access)

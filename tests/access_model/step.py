@@ -10,6 +10,7 @@ from caveau.tests.access_model.policies import folders_of
 ADMINISTRATORS = ("admin", "desk")
 _USUAL_SHARE = 0.75
 _SAME_SUBJECT_SHARE = 0.5
+_FAVOURITE_SHARE = 0.6
 _SUBJECTS = ("by", "user", "account", "holder", "from", "into")
 
 
@@ -48,6 +49,9 @@ class Step:
             subjects = [name for name in pool if name in self.world.subjects]
             if label in _SUBJECTS and subjects and self._random.random() < _SAME_SUBJECT_SHARE:
                 pool = subjects
+            favourites = [name for name in names if name in self.world.favourites]
+            if favourites and self._random.random() < _FAVOURITE_SHARE:
+                pool = favourites
             self.choices[label] = self._random.choice(pool)
             if label in _SUBJECTS:
                 self.world.subjects.append(self.choices[label])

@@ -1,4 +1,4 @@
-"""Random sequences of operations never break the four access rules.
+"""Random sequences of operations never break the access rules.
 
 The long test derives its seeds from ``CAVEAU_MODEL_SEED``.
 """
@@ -9,11 +9,15 @@ import os
 
 import pytest
 from caveau.tests.access_model.adversary import TACTICS
-from caveau.tests.access_model.machine import Search
 from caveau.tests.access_model.run import describe, replay
+from caveau.tests.access_model.search import Search
+from caveau.tests.access_model.themes import THEMES
 
 
-def _assert_no_violations(search):
+def _explore(seed, numbers):
+    search = Search()
+    for number in numbers:
+        search.explore(seed, number)
     assert search.counts["steps"]
     assert not search.violations, "\n".join(
         [
@@ -24,10 +28,9 @@ def _assert_no_violations(search):
 
 
 @pytest.mark.slow
-def test_a_few_sequences_keep_the_rules():
-    search = Search()
-    search.explore("0", runs=6)
-    _assert_no_violations(search)
+@pytest.mark.parametrize("number", range(len(THEMES)), ids=THEMES)
+def test_a_sequence_of_each_theme_keeps_the_rules(number):
+    _explore("0", [number])
 
 
 @pytest.mark.slow
@@ -67,11 +70,21 @@ def test_replacing_and_removing_a_machine_keeps_the_rules(tactic):
     assert not replay([{"namespace": "", "duties": [], "audited": True}, *(step | {"do": name} for name in operations)])
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("event", ["disable_auth", "delete_account", "revoke_sessions"])
+def test_what_a_batch_token_has_authorized_ends_with_it(event):
+    step = {"by": "admin", "mount": "other", "account": "stateless", "user": "stateless"}
+    sequence = [
+        {"namespace": "", "duties": [], "audited": False},
+        {"do": "authorize", "by": "stateless"},
+        {"do": "log_in_to_application", "by": "stateless"},
+        step | {"do": event, "adversary": "desk", "adversary's tactic": "none"},
+    ]
+    assert not replay(sequence)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("number", range(8))
 def test_many_sequences_keep_the_rules(number):
-    search = Search()
-    search.explore(f"{os.environ.get('CAVEAU_MODEL_SEED', '1')}.{number}", runs=25)
-    print(dict(search.counts))
-    _assert_no_violations(search)
+    _explore(f"{os.environ.get('CAVEAU_MODEL_SEED', '1')}.{number}", range(3 * len(THEMES)))

@@ -1,30 +1,20 @@
 """What the actors can try. Each public function in these modules is an operation, and takes a ``Step``.
 
-An operation makes its choices, sends its requests, and records what the rules say must follow if they succeed. Any
+An operation makes its choices, sends its requests, and records the manual's events if they succeed. Any
 actor may try any operation: the server decides. It sends a request that removes access with ``Step.take_away`` or
 ``Step.give_up``, and one that has a dry run with ``Step.rehearse``.
 """
 
 from __future__ import annotations
 
+import importlib
 import inspect
+import pkgutil
 
-from caveau.tests.access_model.operations import (
-    accounts,
-    approvals,
-    configuration,
-    factors,
-    machines,
-    mounts,
-    oidc,
-    sharing,
-    tokens,
-    webhooks,
-)
-
+_MODULES = [importlib.import_module(f"{__name__}.{module.name}") for module in pkgutil.iter_modules(__path__)]
 OPERATIONS = {
     name: function
-    for module in (accounts, approvals, configuration, factors, machines, mounts, oidc, sharing, tokens, webhooks)
+    for module in _MODULES
     for name, function in inspect.getmembers(module, inspect.isfunction)
     if function.__module__ == module.__name__ and not name.startswith("_")
 }

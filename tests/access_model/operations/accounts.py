@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from dataclasses import replace
 
-from caveau.tests.access_model import logins
+from caveau.tests.access_model import events, logins, manual
 from caveau.tests.access_model.client import DAY
 from caveau.tests.access_model.credentials import Credential
+from caveau.tests.access_model.exceptions import MayBeEasier
 from caveau.tests.access_model.operations.factors import FACTORS
 from caveau.tests.access_model.rules import recoveries
 from caveau.tests.access_model.step import Impossible
@@ -24,14 +26,12 @@ def _existing_account(step):
 def _restrict(step, account, method, path, /, **data):
     if not account.exists:  # Creating it removes no access, so a quota may reject that.
         return step.send(method, path, **data)
-    return step.take_away(step.world.directory.entity_of(account), method, path, **data)
+    return step.take_away(step.world.people.entity_of(account), method, path, **data)
 
 
 def _set_password(step, account, password):
     if password is None or password != account.password:
-        step.world.ledger.end("password", account)
-        if (entity := step.world.directory.entity_of(account)) and entity not in step.world.directory.two_factor:
-            step.world.ledger.release_factors(entity, "passkey")
+        events.to_account(step.world, "Overwrite password", account)
     account.password, account.exists = password, True
 
 
@@ -57,28 +57,35 @@ def _write(step, account):
 
 
 def delete_account(step):
-    account = _existing_account(step)
-    if _restrict(step, account, "delete", account.path):
-        _set_password(step, account, None)
-        account.exists = False
-        account.deletions += 1
-        world, entity = step.world, step.world.directory.entity_of(account)
-        world.ledger.end("sessions", account, spare=step.caller)
-        alias = {"alias_name": account.username, "alias_mount_accessor": account.mount.accessor}
-        if entity and not world.client.send(world.client.root_token, "update", "identity/lookup/entity", **alias).data:
-            if account.difficulty == 2:
-                step.violate(3, "deleting an account releases the name of a user with a second factor", account.path)
-            world.ledger.end("alias", account)
-            account.former_entities.add(entity)
-            account.last_entity, account.difficulty = entity, 0  # A user who gets this name is a new one.
+    account, world = _existing_account(step), step.world
+    if not _restrict(step, account, "delete", account.path):
+        return
+    events.to_account(world, "Delete account", account, spare=step.caller)
+    account.password, account.exists = None, False
+    account.deletions += 1
+    if (alias := world.people.alias_of(account)) and world.forget_removed_aliases(alias.entity):
+        if account.difficulty == 2:
+            step.violate(3, "deleting an account releases the name of a user with a second factor", account.path)
+        events.to_alias(world, alias)
+        account.difficulty = 0  # A user who gets this name is a new one.
+
+
+def _toggle_token_policy(step, account, name):
+    client = step.world.client
+    if user := client.send(client.root_token, "read", account.path):
+        names = sorted({name} ^ set(user.data["token_policies"]))
+        _restrict(step, account, "update", f"{account.path}/policies", token_policies=names)
+
+
+def deny_by_account(step):
+    """Give an account a policy with a deny rule, or remove that policy, and log in again."""
+    _toggle_token_policy(step, account := _existing_account(step), "no-diary")
+    logins.resume(step.world, account, logins.start(step.world, account))
 
 
 def toggle_token_policy(step):
     """Give an account a policy for its future logins, or remove that policy."""
-    account, client = _existing_account(step), step.world.client
-    if user := client.send(client.root_token, "read", account.path):
-        names = sorted({"watch-account"} ^ set(user.data["token_policies"]))
-        _restrict(step, account, "update", f"{account.path}/policies", token_policies=names)
+    _toggle_token_policy(step, _existing_account(step), "watch-account")
 
 
 def change_password(step):
@@ -87,35 +94,23 @@ def change_password(step):
     new = next(password for password in PASSWORDS if password != account.password)
     if step.give_up(f"{account.path}/change-password", password=account.password or "", new_password=new):
         account.password = new
-        step.world.ledger.end("logins", step.world.directory.entity_of(account), account.mount, spare=caller)
-        entity = step.world.directory.entity_of(account)
-        for each in (account, *(logins.lost_accounts(step.world, entity) if entity else ())):
-            if each.mount is account.mount:
-                step.world.ledger.end("sessions", each, spare=caller)
-        _note_replaced_password(step, account, entity)
+        events.to_account(step.world, "Change password", account, spare=caller)
+        if entity := step.world.people.entity_of(account):
+            events.to_user(step.world, "Change password", entity, mount=account.mount, spare=caller)
 
 
-def _note_replaced_password(step, account, entity):
-    """No passkey replaces the password any more. Only a user with a second factor must keep their passkeys."""
-    world = step.world
-    for login in world.ledger.live("passkey login").values():
-        if login.secret[1] is account:
-            world.ledger.finish(login)
-    if entity not in world.directory.two_factor:
-        world.ledger.release_factors(entity, "passkey")
-
-
-def _note_invitation(step, account, entity, invitation):
-    client, token = step.world.client, invitation["token"]
-    sources = logins.sources_of(account, entity) | {("mount", account.mount), ("invitations", entity)}
-    if issuer := step.caller.entity:
-        sources |= {("invitations", issuer), ("user", issuer), ("entity", issuer)}
-    credential = Credential(
-        "invitation", account.actor, entity, sources, secret=(token, account, may_administer_mfa(step.caller))
-    )
+def _note_invitation(step, account, invitation):
+    world, client, token = step.world, step.world.client, invitation["token"]
+    issued = Credential(manual.ISSUED_INVITATION, "issued invitation", account.actor, replace(step.caller.origin))
+    origin = logins.origin_of(world, account)
+    credential = Credential(manual.INVITATION, "invitation", account.actor, origin, parent=world.ledger.add(issued))
     credential.use = lambda: client.post("", "identity/invitation/accept", token=token, password="a late password")
+    credential.peek = lambda: client.post("", "identity/invitation/lookup", token=token)
+    credential.secret = token, may_administer_mfa(step.caller)
     credential.expires = client.now + _INVITATION_TTL_SECONDS
-    step.world.ledger.add(credential)
+    world.ledger.add(credential)
+    if origin.entity in world.people.disabled:  # The response says so.
+        world.ledger.finish(credential)
 
 
 def _choose_password(step):
@@ -127,7 +122,7 @@ def add_user(step):
     step.actor()
     world = step.world
     accounts = {"newcomer": Account("newcomer", world.auth_mounts[0], "newcomer", {}, None)} | world.accounts
-    vacant = [name for name, each in accounts.items() if not (each.password or world.directory.entity_of(each))]
+    vacant = [name for name, each in accounts.items() if not (each.password or world.people.entity_of(each))]
     account, password = step.choose("account", accounts, vacant), _choose_password(step)
     body = {"name": account.username, "mount": account.mount.path.removeprefix("auth/"), "policies": ["member"]}
     if step.choose("with grants", [False, True]):
@@ -136,12 +131,12 @@ def add_user(step):
         world.accounts[account.actor] = account
         _set_password(step, account, password)
         if not password:
-            _note_invitation(step, account, reply.data["entity_id"], reply.data["invitation"])
+            _note_invitation(step, account, reply.data["invitation"])
 
 
 def reset_password(step):
     account, password = _existing_account(step), _choose_password(step)
-    entity, ledger = step.world.directory.entity_of(account), step.world.ledger
+    entity, ledger = step.world.people.entity_of(account), step.world.ledger
     body = {"mount": account.mount.path.removeprefix("auth/")} | ({"password": password} if password else {})
     if remove_passkeys := step.choose("remove passkeys", [False, True], [False]):
         body["remove_passkeys"] = True
@@ -150,23 +145,24 @@ def reset_password(step):
         if old_passwords.get(account) == password:
             old_passwords.pop(account, None)
         recoveries.check_old_passwords(step, old_passwords, reply)
-        _set_password(step, account, password)
-        logins.end_sessions(step.world, entity, spare=step.caller)
-        ledger.end("invitations", entity)
-        logins.end_webhooks(step.world, entity)
-        ledger.end("password", account, spare=step.caller)  # even if the password is the same as before
-        _note_replaced_password(step, account, entity)
+        account.password, account.exists = password, True
+
+        def kept(credential):  # The passkeys of the user's other accounts need the permission to change those.
+            return credential.kind.startswith("passkey") and credential.origin.account is not account
+
+        events.to_user(step.world, "Reset password", entity, spare=step.caller, kept=kept)
         if remove_passkeys and may_administer_mfa(step.caller):
             ledger.release_factors(entity, "passkey")
-            logins.allow_easier(step.world, step.world.accounts_of(entity))
+            logins.allow_easier(step.world, step.world.accounts_of(entity), MayBeEasier.FACTOR_REMOVED)
         if not password:
-            _note_invitation(step, account, entity, reply.data["invitation"])
+            _note_invitation(step, account, reply.data["invitation"])
 
 
 def accept_invitation(step):
     world, client = step.world, step.world.client
     invitation = step.choose("invitation", world.ledger.live("invitation"))
-    (token, account, by_mfa_administrator), device, password = invitation.secret, Authenticator(), None
+    (token, by_mfa_administrator), account = invitation.secret, invitation.origin.account
+    device, password = Authenticator(), None
     if step.choose("with", ["password", "passkey"]) == "password":
         body = {"password": (password := next(iter(PASSWORDS)))}
     elif options := client.post("", "identity/invitation/passkey-options", token=token):
@@ -175,7 +171,7 @@ def accept_invitation(step):
         return
     if client.post("", "identity/invitation/accept", token=token, **body):
         world.ledger.finish(invitation)
-        account.password = password
+        _set_password(step, account, password)
         if not password:
             logins.add_passkey(world, invitation.entity, device, account)
             if not by_mfa_administrator and (
@@ -196,13 +192,20 @@ def disable_entity(step):
     step.actor()
     entity = step.user()
     if step.take_away(entity, "update", f"identity/entity/id/{entity}", disabled=True):
-        step.world.ledger.end("user", entity)
+        _note_disabled(step.world, entity)
+
+
+def _note_disabled(world, entity):
+    events.to_user(world, "Disable", entity)
+    world.people.disabled.add(entity)
 
 
 def enable_entity(step):
     step.actor()
-    disabled = {name: id_ for name, id_ in step.world.users().items() if step.world.directory.entities[id_]["disabled"]}
-    step.post(f"identity/entity/id/{step.choose('user', disabled)}", disabled=False)
+    world = step.world
+    entity = step.choose("user", {name: id_ for name, id_ in world.users().items() if id_ in world.people.disabled})
+    if step.post(f"identity/entity/id/{entity}", disabled=False):
+        world.people.disabled.remove(entity)
 
 
 def rename_entity(step):
@@ -210,22 +213,24 @@ def rename_entity(step):
     step.post(f"identity/entity/id/{step.user()}", name=step.choose("name", ["renamed", *step.world.accounts]))
 
 
-def _note_detached(step, accounts):
-    """Record that the accounts no longer log in as the same user."""
-    for account in accounts:
-        step.world.ledger.end("alias", account)
-        account.former_entities.add(step.world.directory.entity_of(account))
+def _note_detached(step, alias):
+    """Record that an alias is about to be deleted, renamed or moved."""
+    events.to_alias(step.world, alias)
     if may_administer_mfa(step.caller):
-        logins.allow_easier(step.world, accounts)
+        accounts = [each for each in step.world.accounts.values() if step.world.people.alias_of(each) is alias]
+        logins.allow_easier(step.world, accounts, MayBeEasier.OTHER_USER)
 
 
 def _note_deleted(step, entity):
-    step.world.ledger.end("entity", entity)
-    step.world.ledger.release_factors(entity, *FACTORS)
-    _note_detached(step, step.world.accounts_of(entity))
-    for account in step.world.accounts_of(entity):
+    world = step.world
+    events.to_user(world, "Delete entity", entity)
+    world.ledger.release_factors(entity, *FACTORS)
+    for alias in world.people.aliases_of(entity):
+        _note_detached(step, alias)
+    for account in world.accounts_of(entity):
         if not account.exists:  # without its account and its entity, a user who has this name is a new one
             account.difficulty = 0
+    world.people.delete(entity)
 
 
 def delete_entity(step):
@@ -244,20 +249,25 @@ def offboard(step):
     entity = step.user()
     old_passwords = recoveries.passwords_of(step.world, entity)
     if reply := step.take_away(entity, "update", f"identity/entity/id/{entity}/offboard"):
-        logins.end_webhooks(step.world, entity)
-        logins.end_sessions(step.world, entity)
-        for account in step.world.accounts_of(entity):
+        world = step.world
+        remaining = world.client.send(world.client.root_token, "read", f"identity/entity/id/{entity}")
+
+        def kept(credential):
+            return bool(remaining) and credential.kind in (*FACTORS, "passkey login")
+
+        events.to_user(world, "Offboard", entity, kept=kept)
+        for account in world.accounts_of(entity):
             # The response reports an account that the caller may not delete.
             if {"admin", "desk-accounts"} & step.caller.policies:
                 account.password, account.exists, account.is_offboarded = None, False, True
                 account.deletions += 1
-                step.world.ledger.end("password", account)
-        if not (kept := step.world.client.send(step.world.client.root_token, "read", f"identity/entity/id/{entity}")):
+                events.to_account(world, "Delete account", account)
+        if not remaining:
             _note_deleted(step, entity)
-        elif not kept.data["disabled"]:
+        elif not remaining.data["disabled"]:
             step.violate(4, "offboarding leaves an entity enabled")
         else:
-            step.world.ledger.end("user", entity)
+            _note_disabled(world, entity)
         recoveries.check_old_passwords(step, old_passwords, reply)
 
 
@@ -270,54 +280,75 @@ def _choose_idleness(step):
 def merge(step):
     step.actor()
     world, source, target = step.world, step.user("from"), step.user("into")
-    sources, targets = ({each.mount: each for each in world.accounts_of(entity)} for entity in (source, target))
+    people = world.people
+    sources, targets = ({each.mount: each for each in people.aliases_of(entity)} for entity in (source, target))
     kept, dropped = (sources, targets) if step.choose("keep", ["source", "target"]) == "source" else (targets, sources)
     conflicts = [mount for mount in sources if mount in targets]
-    keep = [world.directory.alias_of(kept[mount])["id"] for mount in conflicts]
+    keep = [kept[mount].id for mount in conflicts]
     body = {"from_entity_ids": [source], "to_entity_id": target, "conflicting_alias_ids_to_keep": keep}
     _choose_idleness(step)
     if not step.post("identity/entity/merge", force=step.choose("force", [False, True]), **body):
         return
-    _note_detached(step, [dropped[mount] for mount in conflicts])
-    for mount in conflicts:
-        dropped[mount].last_entity = target
-        dropped[mount].is_idle = step.choices.get("idle", False)
+    for alias in (dropped[mount] for mount in conflicts):
+        _note_detached(step, alias)
+        for account in world.accounts.values():
+            if people.alias_of(account) is alias:
+                account.is_idle = step.choices.get("idle", False)
+        alias.exists = False
     world.ledger.release_factors(source, *FACTORS)
-    world.ledger.end("user", source)
+    events.to_user(world, "Merge", source)
+    if source in people.disabled:  # The merge does not name that restriction, so it must not revive anything.
+        events.to_user(world, "Offboard", source, follows_aliases=False, kept=lambda each: each.kind in FACTORS)
     world.ledger.merge(source, target)
+    people.merge(source, target)
     if source in world.directory.two_factor and not may_administer_mfa(step.caller):
         step.violate(3, "a merge moves factors without the permission to administer MFA")
 
 
 def change_alias(step):
     """Rename, delete or recreate an account's alias, or link the account to another user or to a new entity."""
-    account = _existing_account(step)
-    alias = step.world.directory.alias_of(account)
+    account, people = _existing_account(step), step.world.people
+    alias = people.alias_of(account)
     change = step.choose("change", ["rename", "delete", "recreate", "move", "link"] if alias else ["link"])
-    path = f"identity/entity-alias/id/{alias['id']}" if alias else "identity/entity-alias"
-    body = {"name": account.username, "mount_accessor": account.mount.accessor}
+    path = f"identity/entity-alias/id/{alias.id}" if alias else "identity/entity-alias"
+    name, entity = "renamed" if change == "rename" else account.username, alias.entity if alias else ""
     _choose_idleness(step)
+    if change == "move":
+        entity = step.post("identity/entity", policies=["member"]).data.get("id")
+    elif change == "link":
+        entity = step.choose("user", {user: id_ for user, id_ in step.world.users().items() if id_ != entity})
+    body = {"name": name, "mount_accessor": account.mount.accessor}
     if change in ("delete", "recreate"):
         reply = _restrict(step, account, "delete", path)
-        if reply and change == "recreate":
-            step.post("identity/entity-alias", **body)
-    elif change == "move":
-        reply = step.post("identity/entity", policies=["member"])
-        reply = reply and step.post(path, **body, canonical_id=reply.data["id"])
     elif change == "rename":
-        reply = _restrict(
-            step, account, "update", path, **body | {"name": "renamed", "canonical_id": alias["canonical_id"]}
-        )
+        reply = _restrict(step, account, "update", path, **body, canonical_id=entity)
     else:
-        others = {
-            name: id_ for name, id_ in step.world.users().items() if id_ != step.world.directory.entity_of(account)
-        }
-        reply = step.post(path, **body, canonical_id=step.choose("user", others))
-    if reply:
-        _note_detached(step, [account])
-        if alias:
-            account.last_entity = "" if change in ("move", "link") else alias["canonical_id"]
-            account.is_idle = step.choices.get("idle", False)
+        reply = entity and step.post(path, **body, canonical_id=entity)
+    if reply and not alias:
+        people.add_alias(reply.data["id"], account.mount, name, entity)
+        if may_administer_mfa(step.caller):
+            logins.allow_easier(step.world, [account], MayBeEasier.OTHER_USER)
+    elif reply:
+        _note_detached(step, alias)
+        people.change_alias(alias, name, entity)
+        alias.exists, account.is_idle = change not in ("delete", "recreate"), step.choices.get("idle", False)
+        if change == "recreate":
+            step.post("identity/entity-alias", **body)
+
+
+def give_name_to_new_user(step):
+    """Rename an alias for its user's other account, and create a new alias with its name."""
+    account, world = _existing_account(step), step.world
+    other = Account(f"new {account.actor}", account.mount, f"{account.username}2", {})
+    if not (alias := world.people.alias_of(account)) or other.actor in world.accounts:
+        raise Impossible
+    if step.post(f"identity/entity-alias/id/{alias.id}", name=other.username):
+        _note_detached(step, alias)
+        world.people.change_alias(alias, other.username, alias.entity)
+        world.client.root("update", other.path, password_hash=PASSWORDS[other.password])
+        world.accounts[other.actor] = other
+        world.subjects.append(other.actor)
+        step.post("identity/entity-alias", name=account.username, mount_accessor=account.mount.accessor)
 
 
 def respell_alias(step):
@@ -327,8 +358,8 @@ def respell_alias(step):
     account = step.choose("account", {name: each for name, each in world.accounts.items() if each.mount.enabled})
     spellings = {"upper case": account.username.upper(), "Kelvin": account.username.replace("k", "\N{KELVIN SIGN}")}
     name = step.choose("spelling", spellings)
-    if alias := world.directory.alias_of(account):
-        step.post(f"identity/entity-alias/id/{alias['id']}", name=name)
+    if alias := world.people.alias_of(account):
+        step.post(f"identity/entity-alias/id/{alias.id}", name=name)
 
 
 def change_members(step):
@@ -341,7 +372,7 @@ def change_members(step):
     members = set(world.client.root("read", f"identity/group/id/{group}").data["member_entity_ids"] or ()) ^ {entity}
     reply = step.take_away(entity, "update", f"identity/group/id/{group}", member_entity_ids=list(members))
     if reply and world.enforced_groups:
-        logins.allow_easier(step.world, world.accounts_of(entity))
+        logins.allow_easier(step.world, world.accounts_of(entity), MayBeEasier.MEMBERSHIP_REMOVED)
 
 
 def delete_group(step):
@@ -350,6 +381,8 @@ def delete_group(step):
     groups = step.world.directory.groups
     name = step.choose("group", sorted(groups))
     if step.take_away("", "delete", f"identity/group/id/{groups[name]}"):
+        for lost in step.world.people.suspended_groups.values():
+            lost.discard(groups[name])
         step.post("identity/group", name=name)
         if step.world.enforced_groups:
-            logins.allow_easier(step.world, step.world.accounts.values())
+            logins.allow_easier(step.world, step.world.accounts.values(), MayBeEasier.MEMBERSHIP_REMOVED)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from caveau.tests.access_model import policies
+from caveau.tests.access_model.exceptions import MayEnd
 from caveau.tests.access_model.policies import Rule
 
 _WRITTEN_BACK = ("identity/mfa/login-enforcement", "identity/group/name", "identity/entity/name")
@@ -15,7 +16,7 @@ def export_and_apply(step):
     files = client.export(step.caller.secret)
     for name in client.listing("sys/events/webhooks"):
         client.root("delete", f"sys/events/webhooks/{name}")
-        world.webhooks[name].may_end = True
+        world.webhooks[name].may_end = MayEnd.REMOVED_BY_PERMISSION
     for holder in step.holders().values():
         client.root("delete", f"sys/grants/{holder}")
     if problems := client.apply(step.caller.secret, files):
@@ -54,7 +55,7 @@ def change_address(step):
         return
     caller, address = step.actor(), step.choose("address", ["https://moved.example", "https://10.0.0.1:8200", ""])
     reply = step.post(path, address=address) if address else step.send("delete", path)
-    if reply and "sudo" not in policies.verdict(step.world.rules_of(caller.policies), path).allowed:
+    if reply and "sudo" not in policies.verdict(step.world.rules_for(caller.entity, caller.policies), path).allowed:
         step.violate("Public address", "it is changed without sudo", caller.name)
     if published()["address"] != (address if reply else before["address"]):
         step.violate("Public address", "the published address does not match the response", caller.name)
@@ -67,6 +68,8 @@ def write_back(step):
     for folder in _WRITTEN_BACK:
         for name in client.listing(folder):
             data = client.root("read", f"{folder}/{name}").data
+            if data.get("type") == "external":  # Vault rejects its members too, so Terraform omits them.
+                del data["member_entity_ids"]
             if not _refers_to_deleted(step.world, data) and not (reply := step.post(f"{folder}/{name}", **data)):
                 step.violate("Allowed requests", f"what was read from {folder} is rejected", " ".join(reply.messages))
     step.relocated = {}
@@ -78,4 +81,6 @@ def _refers_to_deleted(world, enforcement):
     existing = {*directory.entities, *directory.groups.values()}
     existing |= {mount.accessor for mount in world.auth_mounts if mount.enabled}
     fields = ("identity_entity_ids", "identity_group_ids", "auth_method_accessors")
-    return any(directory.successor_of(id_) not in existing for field in fields for id_ in enforcement.get(field) or ())
+    return any(
+        world.people.successor_of(id_) not in existing for field in fields for id_ in enforcement.get(field) or ()
+    )

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from caveau.tests.access_model import logins
-from caveau.tests.access_model.credentials import App, Credential, key_in
+from caveau.tests.access_model import events, logins, manual
+from caveau.tests.access_model.credentials import App, Credential, Origin, key_in
+from caveau.tests.access_model.exceptions import MayBeEasier
 from caveau.tests.access_model.rules import recoveries
 from caveau.tests.access_model.step import Impossible
 from caveau.tests.access_model.world import may_administer_mfa
@@ -14,18 +15,25 @@ _SELF = "identity/mfa/self"
 
 
 def _turn_off(step, entity):
-    logins.allow_easier(step.world, step.world.accounts_of(entity))
+    logins.allow_easier(step.world, step.world.accounts_of(entity), MayBeEasier.FACTOR_REMOVED)
+
+
+def _remove_app(world, entity, method):
+    for app in world.ledger.live("app", entity).values():
+        if app.secret.method == method:
+            world.ledger.finish(app)
 
 
 def _add_app(world, entity, app):
-    world.ledger.end("app", entity, app.method)
-    world.ledger.add(Credential("app", "app", entity, {("app", entity, app.method), ("phone", entity)}, secret=app))
+    _remove_app(world, entity, app.method)
+    world.ledger.add(Credential(manual.FACTOR, "app", "app", Origin(entity), secret=app))
 
 
 def _add_recovery_codes(world, entity, data):
     if codes := data.get("recovery_codes"):
-        world.ledger.end("codes", entity)
-        world.ledger.add(Credential("recovery codes", "codes", entity, {("codes", entity)}, secret=list(codes)))
+        for old in world.ledger.live("recovery codes", entity).values():
+            world.ledger.finish(old)
+        world.ledger.add(Credential(manual.FACTOR, "recovery codes", "codes", Origin(entity), secret=list(codes)))
 
 
 def _proof(step):
@@ -122,23 +130,22 @@ def destroy_key(step):
     if step.take_away(entity, "update", "identity/mfa/method/totp/admin-destroy", method_id=method, entity_id=entity):
         _check_administrator(step)
         _turn_off(step, entity)
-        step.world.ledger.end("app", entity, name)
+        _remove_app(step.world, entity, name)
 
 
 def lost_phone(step):
     step.actor()
-    entity, ledger = step.user(), step.world.ledger
+    entity = step.user()
     old_passwords = recoveries.passwords_of(step.world, entity)
     if reply := step.take_away(entity, "update", f"identity/entity/id/{entity}/lost-phone"):
         recoveries.check_old_passwords(step, old_passwords, reply)
-        logins.end_webhooks(step.world, entity)
-        logins.end_sessions(step.world, entity, spare=step.caller)
-        ledger.end("invitations", entity)
+
+        def kept(credential):
+            return not may_administer_mfa(step.caller) and credential.kind in (*FACTORS, "passkey login")
+
+        events.to_user(step.world, "Lost phone", entity, spare=step.caller, kept=kept)
         if may_administer_mfa(step.caller):
             _turn_off(step, entity)
-            ledger.release_factors(entity, *FACTORS)
-            ledger.end("phone", entity)
-            ledger.end("codes", entity)
 
 
 def add_passkey(step):
@@ -158,7 +165,6 @@ def remove_passkey(step):
     proof, proven = _proof(step)
     if step.post(f"{_SELF}/passkeys/remove", id=passkey.secret.id, **proof) and passkey.entity == caller.entity:
         _check_own_change(step, proven, confirmed="password" in proof)
-        passkey.may_end = True
         ledger.finish(passkey)
         _turn_off(step, caller.entity)
 
@@ -172,8 +178,8 @@ def require_passkey(step):
 
 
 def log_in_with_passkey(step):
-    device, account = step.choose("passkey", step.world.ledger.live("passkey login")).secret
-    logins.resume(step.world, account, logins.sign_in(step.world.client, device))
+    login = step.choose("passkey", step.world.ledger.live("passkey login"))
+    logins.resume(step.world, login.origin.account, login.use(), has_mfa=True)
 
 
 def enroll_at_login(step):
@@ -187,7 +193,7 @@ def enroll_at_login(step):
     if enrollment := world.client.post("", "identity/mfa/login-enrollment", **body):
         app = App(key_in(enrollment.data), step.choices["method"])
         if reply := logins.complete(world, "nobody", requirement, app):
-            entity = logins.add_token(world, account.actor, reply.auth, account, is_login=True).entity
+            entity = logins.add_token(world, account.actor, reply.auth, account=account, has_mfa=True).entity
             if entity in world.directory.two_factor:
                 step.violate(3, "a user who has 2FA enrolls another app with only the password")
             _add_app(world, entity, app)
@@ -203,7 +209,11 @@ def require_2fa(step):
             _check_administrator(step)
         mount.requires_2fa = required
         if not required:
-            logins.allow_easier(step.world, [each for each in step.world.accounts.values() if each.mount is mount])
+            logins.allow_easier(
+                step.world,
+                [each for each in step.world.accounts.values() if each.mount is mount],
+                MayBeEasier.REQUIREMENT_REMOVED,
+            )
 
 
 def enforce(step):
@@ -218,13 +228,16 @@ def enforce(step):
     body |= step.choose("mode", {"always": {}} | {mode: {mode: True} for mode in ("with_key_only", "self_enrollment")})
     if step.post(f"identity/mfa/login-enforcement/{name}", **body):
         _check_administrator(step)
-        world.enforcements.append(name)
+        mounts = {mount.accessor: mount for mount in world.auth_mounts}
+        (target,) = targets[step.choices["for"]].values()
+        world.enforcements[name] = None if "with_key_only" in body else mounts.get(target[0], target[0])
         world.enforced_groups |= "identity_group_ids" in body
 
 
 def delete_enforcement(step):
     step.actor()
     world = step.world
-    if step.send("delete", f"identity/mfa/login-enforcement/{step.choose('name', world.enforcements)}"):
+    if step.send("delete", f"identity/mfa/login-enforcement/{step.choose('name', list(world.enforcements))}"):
         _check_administrator(step)
-        logins.allow_easier(step.world, world.accounts.values())
+        world.enforcements[step.choices["name"]] = None
+        logins.allow_easier(step.world, world.accounts.values(), MayBeEasier.REQUIREMENT_REMOVED)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from caveau.tests.access_model import events, logins
+
 
 def _choose(step, mounts, *, enabled=True):
     step.actor()
@@ -58,22 +60,19 @@ def remount_auth(step):
     path = step.choose("to", ["auth/moved/", "auth/userpass/", "auth/other/"], ["auth/moved/"])
     if step.post("sys/remount", **{"from": mount.path, "to": path}):
         mount.path = path
-        for token in step.world.ledger.live("token").values():
-            if ("mount", mount) in token.sources and token.expires > step.world.client.now:
-                step.world.ledger.finish(token)
+        logins.log_out_all(step.world, mount)
 
 
 def disable_auth(step):
-    mount = _choose(step, step.world.auth_mounts)
-    if step.take_away("", "delete", f"sys/{mount.path[:-1]}"):
-        _note_disabled(step, mount)
-        step.world.ledger.end("mount", mount)
-        for token in step.world.ledger.live("token").values():  # What a batch token has obtained does not end with it.
-            if ("batch logins", mount) in token.sources and token is not step.caller:
-                token.ended_by = step.operation
+    mount, world = _choose(step, step.world.auth_mounts), step.world
+    if not step.take_away("", "delete", f"sys/{mount.path[:-1]}"):
+        return
+    _note_disabled(step, mount)
+    # Terraform destroys the other resources with the batch token with which it has disabled that token's method.
+    events.to_auth_method(world, mount, spare=step.caller if step.caller.batch and step.caller.is_login else None)
+    for entity in world.directory.entities:
+        world.people.suspended_groups[entity] |= mount.external_groups.intersection(world.directory.holders_of(entity))
 
 
 def restore_auth(step):
-    mount = _choose(step, step.world.auth_mounts, enabled=False)
-    if _restore(step, mount, "auth/moved/"):
-        mount.accessor = step.world.client.root("read", f"sys/{mount.path[:-1]}").data["accessor"]
+    _restore(step, _choose(step, step.world.auth_mounts, enabled=False), "auth/moved/")

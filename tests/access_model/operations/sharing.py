@@ -121,4 +121,25 @@ def write_secret(step):
 def delete_secret(step):
     step.actor(["editor", "short"])
     mount, path = step.choose("secret", {each[0].name + each[1]: each for each in step.world.directory.secrets})
-    step.send("delete", mount.api_path(path, "metadata"))
+    if step.send("delete", mount.api_path(path, "metadata")) and mount.versioned:
+        step.world.deleted_secrets.append((mount, path))
+
+
+def _deleted_secret(step):
+    step.actor(["admin", "editor", "reader"])
+    return step.choose("secret", {mount.name + path: (mount, path) for mount, path in step.world.deleted_secrets})
+
+
+def restore_secret(step):
+    """Restore a secret from the recycle bin. The checks that follow compare its access with the policies and grants."""
+    (mount, path), caller = _deleted_secret(step), step.caller
+    verdict = policies.verdict(
+        step.world.rules_for(caller.entity, caller.policies), route := mount.api_path(path, "restore")
+    )
+    if step.post(route) and verdict.denied and not verdict.allowed:
+        step.violate(2, "a grant restores a secret in spite of a deny", route)
+
+
+def purge_secret(step):
+    mount, path = _deleted_secret(step)
+    step.send("delete", mount.api_path(path, "deleted"))

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
+from caveau.tests.access_model import manual
 from caveau.tests.access_model.credentials import Webhook
 from caveau.tests.access_model.policies import EVENT_TYPE, WATCHED_MOUNT
 
@@ -14,12 +17,8 @@ def write_webhook(step):
     name = step.choose("name", _NAMES, [name for name in _NAMES if name not in world.webhooks])
     settings = {"event_types": [EVENT_TYPE], "filter": f'source_plugin_mount == "{WATCHED_MOUNT}"', "enabled": True}
     if step.post(f"sys/events/webhooks/{name}", url=world.client.receiver_url(name), take_over=True, **settings):
-        # A token that was created for another entity acts on the authority of its creator too.
-        sources = {("recovery", token.entity) for token in (caller, caller.creator) if token}
-        if caller.login:
-            sources.add(("recovery", caller.login.account))
-        webhook = Webhook("webhook", name, caller.entity, sources, token_policies=caller.token_policies)
-        webhook.login = caller.login
+        webhook = Webhook(manual.WEBHOOK, "webhook", name, replace(caller.origin), token_policies=caller.token_policies)
+        webhook.follows_account = bool(caller.login) and {*caller.token_policies} <= {*caller.login.token_policies}
         world.webhooks[name] = world.ledger.add(webhook)
 
 

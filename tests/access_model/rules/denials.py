@@ -5,17 +5,17 @@ from __future__ import annotations
 import re
 
 from caveau.tests.access_model import policies
-from caveau.tests.access_model.rules.webhooks import current_account
 
 _REVOKE = ("auth/token/revoke-accessor",)
 _MFA = ("identity/mfa/method/totp/admin-destroy", "identity/mfa/method/totp/admin-generate")
 _USERS = ("auth/userpass/users/x", "identity/entity", "identity/entity/id/x", "identity/entity-alias")
 _GRANT = ("sys/policies/acl/grant-x", "identity/entity/id/x", "identity/group/id/x")
+_CERTIFICATES = ("identity/certificate-name/x", "pki/sign-verbatim")
 _ALSO_NEEDS = {
     r"identity/entity/id/[^/]+/sessions/revoke": _REVOKE,
     r"identity/entity/id/[^/]+/lost-phone": _REVOKE + _MFA,
     r"identity/entity/id/[^/]+/(offboard|reset-password|invitation)|identity/user": _REVOKE + _MFA + _USERS + _GRANT,
-    r"identity/machine.*": _REVOKE + _MFA + _USERS + _GRANT,
+    r"identity/machine.*": _REVOKE + _MFA + _USERS + _GRANT + _CERTIFICATES,
     r"identity/certificate-name/.*": ("auth/approle/role/nas", "pki/sign-verbatim"),
     r"identity/(entity|group).*|auth/[^/]+/users/.*": _MFA,
     r"identity/mfa/require": ("identity/mfa/login-enforcement/x", "identity/mfa/method/totp/x"),
@@ -39,7 +39,7 @@ def check_replies(step, requests):
 
 def _is_allowed(world, caller, method, path):
     """Return True only if the request is certainly allowed."""
-    rules = world.rules_of(caller.policies)
+    rules = world.rules_for(caller.entity, caller.policies)
     verdict = policies.verdict(rules, path)
     if verdict.denied or verdict.constrained:
         return False
@@ -53,7 +53,7 @@ def _is_allowed(world, caller, method, path):
     if re.fullmatch(_NEEDS_PROOF, path):
         return False
     writes_webhook = method == "update" and path.startswith("sys/events/webhooks/")
-    if writes_webhook and caller.login and not current_account(world, caller.login):
+    if writes_webhook and caller.has_lost_login(world):
         return False  # The webhook would receive nothing.
     if writes_webhook and caller.login and caller.login.mount_path != caller.login.account.mount.path:
         return False  # A batch token outlives a move, but names its auth method only by the old path.

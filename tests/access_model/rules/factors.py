@@ -23,7 +23,7 @@ def check_logins(step, *, everyone=True):
     world = step.world
     for account in world.accounts.values():
         needs_token = account.actor not in world.actors or not world.actors[account.actor].works
-        if not (everyone or needs_token) or (account.is_idle and not world.directory.entity_of(account)):
+        if not (everyone or needs_token) or (account.is_idle and not world.people.entity_of(account)):
             continue
         if not (account.password and account.mount.enabled and (reply := logins.start(world, account))):
             continue
@@ -47,7 +47,9 @@ def check_passkeys(step):
             listed = {passkey["id"] for passkey in reply.data["passkeys"]}
             for passkey in held:
                 if passkey.secret.id not in listed and not passkey.ended_by:
-                    world.ledger.finish(passkey)
                     if not passkey.may_end:
                         step.violate(3, f"{step.operation} removes a passkey without proof or permission", passkey.name)
-                passkey.may_end = False
+                    world.ledger.finish(passkey)
+                elif passkey.secret.id in listed and passkey.ended_by and not passkey.rejected:
+                    step.violate(4, f"passkey survives {passkey.ended_by}", passkey.name)
+                passkey.may_end, passkey.rejected = None, bool(passkey.ended_by)

@@ -34,7 +34,7 @@ class Prober:
             if token.entity and token.works:
                 holders = directory.holders_of(token.entity)
                 grants = {key: level for key, level in directory.grants.items() if key[0] in holders}
-                inputs = paths, token.policies, grants
+                inputs = paths, token.policies, grants, world.rules_for(token.entity, ())
                 unchanged, self._inputs[token] = self._inputs.get(token) == inputs, inputs
                 for index, secret in enumerate(directory.secrets):
                     known = unchanged and index != self._turn % len(paths) and (token, secret) in previous
@@ -49,15 +49,18 @@ class Prober:
         return {capability for capability, reply in replies.items() if reply}
 
 
-def _verdict(world, names, mount, path):
-    return policies.verdict(world.rules_of(names), mount.api_path(path))
+def _verdict(world, token, mount, path):
+    return policies.verdict(world.rules_for(token.entity, token.policies), mount.api_path(path))
 
 
 def check_access(step, access):
     """Compare the real access with what the policies and grants should give."""
     directory = step.world.directory
     for (token, (mount, path)), real in access.items():
-        verdict = _verdict(step.world, token.policies, mount, path)
+        verdict = _verdict(step.world, token, mount, path)
+        # Leaving out a policy must not free a child token's grants from that policy's deny rules.
+        if policies.verdict(step.world.rules_of(token.ancestors_policies), mount.api_path(path)).denied:
+            verdict = verdict._replace(denied=True)
         by_policy = verdict.allowed & {"read", "update"}
         by_grant = policies.granted(directory.grants, directory.holders_of(token.entity), mount, path)
         expected = by_policy | (set() if verdict.denied or verdict.constrained else by_grant)
@@ -78,7 +81,7 @@ def check_relocation(step, before, old_access, access):
             permitted = set()
         else:
             # A secret may arrive where a policy, or a grant that was there already, gives more access.
-            permitted = _verdict(world, token.policies, *secret).allowed
+            permitted = _verdict(world, token, *secret).allowed
             permitted |= policies.granted(before.grants, holders, *secret) if origin != secret else set()
         detail = f"{token.name} has {sorted(real)} on {secret[0].api_path(secret[1])}, and had {sorted(old)}"
         if real - old - permitted:
@@ -89,5 +92,5 @@ def check_relocation(step, before, old_access, access):
         if step.operation == "move" and lost & (old - real) and not step.warnings:
             step.violate(1, "a move takes granted access away without a warning", detail)
         gained = (real - old) & policies.granted(before.grants, holders, *origin)
-        if step.operation == "move" and gained - _verdict(world, token.policies, *secret).allowed and not step.warnings:
+        if step.operation == "move" and gained - _verdict(world, token, *secret).allowed and not step.warnings:
             step.violate(2, "a move frees a grant from a restriction without a warning", detail)

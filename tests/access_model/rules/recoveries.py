@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import json
 
-from caveau.tests.access_model import logins
-
 _HIDDEN = ("a login that you may not see", '"remaining_logins": [""', '"kind": "login", "name": ""')
 """How a response refers to the logins of an entity that the caller may not read."""
 
 
 def passwords_of(world, entity):
     """Return the known password of each account that a user has, or has had last."""
-    accounts = (*world.accounts_of(entity), *logins.lost_accounts(world, entity))
+    accounts = (account for account in world.accounts.values() if world.people.owner_of(account) == entity)
     return {account: account.password for account in accounts if account.password}
 
 
