@@ -3,6 +3,7 @@
 PATTERNS = (
     r"auth/token/accessors/?",
     r"auth/token/revoke\-orphan",
+    r"pki/config/setup\-ca",
     r"pki/root",
     r"pki/root/renew",
     r"pki/root/sign\-self\-issued",
