@@ -127,7 +127,7 @@ class IssuanceBase(ExpiryRoutes):
             sans = sans.without_invalid_hosts()
         name_policy.check(sans, role, *allowed)
         if self.context.system and self.system.signs_listener() and is_for_servers(role):
-            name_policy.check_server_names(sans, role, allowed[0], await self.system.listener_names())
+            name_policy.check_server_names(sans, role, await self.system.listener_names())
         _check_role_allows_key(key, role)
         attributes, role_extensions = _role_subject_and_extensions(role)
         name = names.common_name

@@ -99,7 +99,7 @@ class IssuerRoutes(CaGenerationBase):
         if issuer is None:
             return Response(status=200)
         self.save_authorities(req.storage, authorities.without_issuer(issuer))
-        await self.remember_revoked(req.storage, [issuer])
+        await self.remember_deleted(req.storage, [issuer])
         if issuer.id != authorities.default_issuer:
             return Response(status=200)
         return Response(

@@ -60,12 +60,13 @@ def check(
             raise InvalidRequest(message.format(text[:128]))
 
 
-def check_server_names(names: Names, role: RoleFields, domains: Sequence[str], server_names: Iterable[str]) -> None:
+def check_server_names(names: Names, role: RoleFields, server_names: Iterable[str]) -> None:
     """Raise InvalidRequest if a certificate could impersonate the server under a name that its role does not list.
 
     No general permission is enough, because clients such as Terraform send ``allow_ip_sans`` and ``allow_localhost``
-    without being asked to.
+    without being asked to. A template or a glob pattern is a general permission too.
     """
+    domains = [domain for domain in role.allowed_domains if not (role.allow_glob_domains and "*" in domain)]
     networks = (ipaddress.ip_network(cidr, strict=False) for cidr in role.allowed_ip_sans_cidr if "/" in cidr)
     single_addresses = [str(network[0]) for network in networks if network.num_addresses == 1]
     listed = {*map(_spelling, (*domains, *role.allowed_ip_sans_cidr, *single_addresses))}

@@ -111,18 +111,24 @@ class RevocationStore(Store):
         return bool(issuer.revoked) or await self.system.is_chain_revoked([issuer.der])
 
     async def _known_authorities(self, storage: ReadView) -> Authorities:
-        """Return the mount's issuers, and the revoked ones that were deleted."""
+        """Return the mount's issuers, and those from ``remember_deleted``."""
         authorities = await self.authorities(storage)
         if (raw := await storage.get(DELETED_ISSUERS)) is None:
             return authorities
         return Authorities({**self._deleted_issuers("", raw).issuers, **authorities.issuers})
 
-    async def remember_revoked(self, storage: View, deleted: Iterable[Issuer]) -> None:
-        """Keep the revoked ones of the issuers that are being deleted, so that their certificates cannot log in."""
-        if revoked := [issuer for issuer in deleted if issuer.revoked]:
+    async def remember_deleted(self, storage: View, deleted: Iterable[Issuer]) -> None:
+        """Keep the issuers that are being deleted if a login must know them: the revoked ones, and those that lead to
+        a parent, which another mount may revoke."""
+        now = self.clock.earliest()
+
+        def is_needed(issuer: Issuer) -> bool:
+            return bool(issuer.revoked) or (not issuer.self_signed and issuer.expires_at > now)
+
+        if needed := list(filter(is_needed, deleted)):
             raw = await get_intact(storage, DELETED_ISSUERS)
-            issuers = [*(Authorities.decode(raw).issuers.values() if raw else ()), *revoked]
-            storage.put(DELETED_ISSUERS, _without_keys(issuers).encode())
+            earlier = filter(is_needed, Authorities.decode(raw).issuers.values() if raw else ())
+            storage.put(DELETED_ISSUERS, _without_keys([*earlier, *needed]).encode())
 
     async def login_entries(self, storage: ReadView) -> AsyncIterator[tuple[dict[str, bytes], float]]:
         """Yield the entries that ``has_revoked_certificate`` and ``issuer_certificates`` need, with no private key.

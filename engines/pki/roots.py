@@ -115,7 +115,7 @@ class RootRoutes(CaGenerationBase):
     @delete("root", sudo=True)
     async def delete_root(self, req: Request, p: NoParams) -> Response:
         """Delete all issuers and keys."""
-        await self.remember_revoked(req.storage, (await self.authorities(IntactView(req.storage))).issuers.values())
+        await self.remember_deleted(req.storage, (await self.authorities(IntactView(req.storage))).issuers.values())
         self.save_authorities(req.storage, Authorities())
         return Response(
             warnings=[

@@ -1,7 +1,7 @@
 """The storage of a mount, and the base class of the engine's routes.
 
 authorities              all issuers and keys (``Authorities``)
-deleted-issuers          the revoked issuers that were deleted, in the same form
+deleted-issuers          the deleted issuers that a login must know, in the same form
 config/<name>            settings of the mount: urls, cluster, crl, auto-tidy, expiry, setup-ca
 role/<name>              the fields of a role
 cel-role/<name>          the program of a CEL role

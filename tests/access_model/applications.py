@@ -22,7 +22,7 @@ def request_code(world, token, client_id=""):
 def record_code(step, kind, token, use, **origin):
     """Record an authorization code that ``token`` has obtained."""
     world = step.world
-    if token.entity == token.origin.user and world.lacks_factor(token.origin):
+    if world.lacks_factor(token.origin):
         step.violate(3, "a session without a required second factor authorizes an application", token.name)
     code = Credential(manual.CODE, kind, token.name, replace(token.origin, **origin), use, parent=token)
     code.expires = world.client.now + _CODE_TTL_SECONDS
@@ -32,8 +32,9 @@ def record_code(step, kind, token, use, **origin):
 def use_code(step, code):
     """Redeem a code, which ends it, and return the reply."""
     world = step.world
-    is_valid = lifetimes.must_work(world, code) and not world.lacks_factor(code.origin)
-    reply = code.use()
+    is_valid, reply = lifetimes.must_work(world, code), code.use()
+    if reply and world.lacks_factor(code.origin):
+        step.violate(3, f"{code.label} without a required second factor is redeemed", code.name)
     if is_valid and not reply and not code.parent.has_lost_login(world):
         step.violate("Valid credentials", f"{code.label} cannot be redeemed", code.name)
     code.use = None  # Using it again would revoke what it has issued.

@@ -127,9 +127,9 @@ class Client:
             response.status or 200, body, response.auth or {}, tuple(response.warnings), *lease, response.wrap_info
         )
 
-    def present(self, certificate, path):
+    def present(self, certificate, path, /, **data):
         """Send a request with a client certificate."""
-        return self.run(self.request("", "update", path, None, (certificate,)))
+        return self.run(self.request("", "update", path, None, (certificate,), **data))
 
     def browse(self, cookies, method, path, body=None, token="", **headers):
         """Send a request over HTTP, and update ``cookies`` from the response."""

@@ -19,7 +19,8 @@ _FOLLOWING_ALIASES = {"Revoke all sessions", "Change password", "Reset password"
 def to_user(world, event, entity, *, mount=None, follows_aliases=True, **limits):
     """With ``mount``, the event is only about the user's logins there."""
     follows = follows_aliases and event in _FOLLOWING_ALIASES
-    aliases = [each for each in world.people.aliases if follows and each.entity == entity and mount in (None, each.mount)]
+    own = (alias for alias in world.people.aliases if follows and alias.entity == entity)
+    aliases = [alias for alias in own if mount in (None, alias.mount)]
     names = {(alias.mount, name) for alias in aliases for name in alias.names}
     former_entities = {id_ for alias in _namesakes(world, names) for id_ in alias.entities}
 
@@ -55,7 +56,8 @@ def to_account(world, event, account, **limits):
 
 def to_alias(world, alias):
     def decide(row, origin):
-        return origin.alias is alias or (row not in _BY_AUTH_METHOD and alias.entity in origin.owners and MayEnd.SAME_USER)
+        is_same_user = row not in _BY_AUTH_METHOD and alias.entity in origin.owners
+        return origin.alias is alias or (is_same_user and MayEnd.SAME_USER)
 
     _apply(world, "Remove alias", decide)
 

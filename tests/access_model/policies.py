@@ -25,6 +25,10 @@ class Rule(NamedTuple):
     capabilities: tuple[str, ...] = EVERYTHING
     constraint: str = ""
 
+    @property
+    def restricts(self):
+        return "deny" in self.capabilities or self.constraint == NEEDS_WRAPPING or "_parameters" in self.constraint
+
 
 def _rules(*patterns):
     return tuple(Rule(pattern) for pattern in patterns)

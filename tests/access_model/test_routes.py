@@ -127,7 +127,8 @@ def _routes(client):
 
 def _route_of(request, routes):
     """Return the most literal route that matches a request."""
-    request = re.sub(r" auth/(other|moved)/", " auth/userpass/", request).replace(" devices/", " pki/")
+    request = re.sub(r" auth/(other|moved)/", " auth/userpass/", request)
+    request = re.sub(r" (devices|parent)/", " pki/", request)
     patterns = {route: re.sub(r"{\w+}", "[^/]+", re.sub(r"{(path|prefix)}$", ".+", route)) for route in routes}
     matching = [route for route, pattern in patterns.items() if re.fullmatch(pattern, request)]
     return min(matching, key=lambda route: (route.count("{"), -len(route)), default=None)

@@ -85,8 +85,9 @@ THEMES = {
     ),
     "external groups": Theme(
         "log_in_with_sso log_in_with_sso attach_policy enforce grant",
-        "log_in_with_sso log_in_with_sso enforce attach_policy disable_auth restore_auth change_members merge",
-        "sso staff deny always admin",
+        """log_in_with_sso log_in_with_sso enforce attach_policy disable_auth disable_auth restore_auth change_members
+        merge delete_sso_alias move remount_secrets""",
+        "sso staff deny constrained always admin",
         uses_secrets=True,
     ),
     "certificates": Theme(

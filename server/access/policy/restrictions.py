@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -23,9 +22,9 @@ def restricts(rule: Rule) -> bool:
     return bool(denies(rule) or limits or rule.allowed or rule.denied or rule.required or rule.factors)
 
 
-def as_denials(policy: Policy, selects: Callable[[Rule], bool]) -> Policy:
-    """Return a policy that allows nothing, and denies the paths of the selected rules."""
-    rules = (replace(rule, capabilities=frozenset({"deny"})) for rule in policy.rules if selects(rule))
+def as_denials(policy: Policy) -> Policy:
+    """Return a policy that allows nothing, and denies the paths that ``policy`` denies or restricts."""
+    rules = (replace(rule, capabilities=frozenset({"deny"})) for rule in policy.rules if restricts(rule))
     return replace(policy, rules=tuple(rules))
 
 

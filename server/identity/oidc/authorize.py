@@ -142,7 +142,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
         if client.protected_address and not req.caller.is_direct_login:  # the cookie would outlast the token
             raise _GateDenial("access_denied", f"{client.protected_address} needs a service token from a login")
-        if await self.tokens.lacks_mfa(req, login, identity):
+        if await self.tokens.needs_mfa(req, without_mfa := self.tokens.mount_without_mfa(login), identity):
             raise OAuthError("login_required", "a second factor has become required since this login: log in again")
         self._check_challenge(client, p)
         has_auth_time = required.needs_auth_time or "max_age" in p.given or client.uses_extensions
@@ -159,7 +159,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             auth_time=int(login.creation_time) if has_auth_time else 0,
             session=req.caller.key if client.uses_extensions and req.caller.is_direct_login else "",
             client_instance=client.instance,
-            source=await self.tokens.source_token(req, identity.id),
+            source=await self.tokens.source_token(req, identity.id, without_mfa),
             has_mfa=MFA in login.extensions,
             is_delegated=not req.caller.is_direct_login,
         )

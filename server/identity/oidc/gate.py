@@ -97,11 +97,7 @@ class GateRoutes(TokenRoutes):
         await self._check_assignment(req, client, user)
         self.tokens.audit_as(req, user, allowed=True)
         if not (cookie := await self._store_login(req, client, code, user)):
-            return _page(
-                403,
-                "The account with which you logged in no longer exists, or needs a second factor now.",
-                can_log_out=True,
-            )
+            return _page(403, "The account with which you logged in no longer exists.", can_log_out=True)
         return _redirect(return_url, LOGIN_COOKIE.header(cookie))
 
     @update("oidc/browser/logout", auth=False, login_listener=True, not_in_vault=True)

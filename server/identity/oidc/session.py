@@ -60,12 +60,17 @@ class ProviderTokens:
             await yielder.maybe_yield()
         return token
 
-    async def lacks_mfa(self, req: CoreRequest, login: TokenEntry, profile: Profile) -> bool:
-        """Return whether a login had no second factor, although it would need one now."""
+    def mount_without_mfa(self, login: TokenEntry) -> str:
+        """Return the accessor of the auth mount if a token is from a login without a second factor, or else ""."""
         if MFA in login.extensions or login.path.startswith("auth/token/"):
-            return False
-        match = self._router.match(login.path)  # A batch token outlives the move of its mount.
-        return await self._mfa.is_mandatory(req.namespace, match[0].entry if match else None, profile)
+            return ""
+        match = self._router.match(login.path)  # A batch token outlives the move of its mount, and records that.
+        return login.extensions.get(MOUNT) or (match[0].entry.accessor if match else "unknown")
+
+    async def needs_mfa(self, req: CoreRequest, accessor: str, profile: Profile) -> bool:
+        """Return whether a login through the result of ``mount_without_mfa`` would need a second factor now."""
+        entry = next((mount.entry for mount in self._router if mount.entry.accessor == accessor), None)
+        return bool(accessor) and await self._mfa.is_mandatory(req.namespace, entry, profile)
 
     async def alias_and_account(
         self, req: CoreRequest, code: Code, profile: Profile
@@ -78,18 +83,19 @@ class ProviderTokens:
         engine, internal = match[0].engine, IssuedInternal(session.internal, session.creation_time)
         return alias, engine.login_account(internal) if isinstance(engine, StoresAccounts) else ()
 
-    async def source_token(self, req: CoreRequest, entity_id: str) -> str:
+    async def source_token(self, req: CoreRequest, entity_id: str, without_mfa: str) -> str:
         """Return a batch token without permissions that is valid for as long as the caller's token is.
 
         It never leaves the server. A batch token and a token that this request has used up cannot be parents, so their
         own parent and expiry time stand in for them. A batch token from a login has no parent, so the result also
-        records its auth mount, and the generation of the entity's access tokens.
+        records its auth mount, and the generation of the entity's access tokens. ``without_mfa`` is the result of
+        ``mount_without_mfa``.
         """
         caller = req.caller
         extensions = {ALIAS_METADATA: caller.alias_metadata}
         extensions |= {name: caller.extensions[name] for name in (CREATOR, MOUNT) if caller.extensions.get(name)}
         generation = await self._identity.access_token_generations.current(root_view(req), entity_id)
-        meta = {"entity_id": entity_id, "generation": generation}
+        meta = {"entity_id": entity_id, "generation": generation, "without_mfa": without_mfa}
         entry = TokenEntry(
             type="batch", namespace=caller.namespace, parent=caller.key, extensions=extensions, meta=meta
         )

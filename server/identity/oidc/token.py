@@ -69,6 +69,7 @@ class _Login(NamedTuple):
     claims: dict[str, Any]
     refresh_token: RefreshToken | None
     source: TokenEntry = TokenEntry()
+    without_mfa: str = ""  # see ``ProviderTokens.mount_without_mfa``
 
 
 class TokenRoutes(AuthorizeRoutes, RefreshTokens):
@@ -151,7 +152,8 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
         if client.refresh_token_ttl and code.session:
             refresh_token = await self.issue_refresh_token(req, client, code, identity)
         # Only a direct login can give an application access that lasts longer than the token itself.
-        login = _Login(identity, code.scopes, claims, refresh_token, source if code.is_delegated else TokenEntry())
+        parent = source if code.is_delegated else TokenEntry()
+        login = _Login(identity, code.scopes, claims, refresh_token, parent, source.meta.get("without_mfa", ""))
         response = await self._user_tokens(req, p, provider, client, key, login)
         lifetime = max(response["expires_in"], client.refresh_token_ttl if refresh_token else 0)
         grant_name = refresh_token.grant_name if refresh_token else ""
@@ -290,8 +292,9 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
         if "grant" in meta:
             grant = await identity.refresh_grants.get(self.identity.view(req), user.id, meta["grant"])
             return grant is None or not await self.tokens.has_login(req, grant, user)
-        return await identity.access_token_generations.current(self.identity.view(req), user.id) != meta.get(
-            "generation", ""
+        generation = await identity.access_token_generations.current(self.identity.view(req), user.id)
+        return generation != meta.get("generation", "") or await self.tokens.needs_mfa(
+            req, meta.get("without_mfa", ""), user
         )
 
     async def _user_tokens(
@@ -336,7 +339,7 @@ class TokenRoutes(AuthorizeRoutes, RefreshTokens):
         if login.refresh_token is not None:
             meta["grant"] = login.refresh_token.grant_name
         else:
-            meta["code"] = code_name(p.code)
+            meta |= {"code": code_name(p.code), "without_mfa": login.without_mfa}
             if generation := await self.identity.access_token_generations.current(
                 self.identity.view(req), login.identity.id
             ):

@@ -10,6 +10,7 @@ Releases up to 0.11.0 do not maintain the index, so an entity's record decides w
 from __future__ import annotations
 
 import hashlib
+import unicodedata
 from collections import defaultdict
 from collections.abc import Sequence
 from functools import partial
@@ -33,9 +34,9 @@ _MAX_NAMED: Final = 10  # entities in a problem
 
 
 def _key(entity: Entity | None) -> str:
-    """Applications ignore letter case, and some also the spaces around an address."""
+    """Applications ignore letter case, and some also the spaces around an address and its Unicode form."""
     address = entity.metadata.get("email", "").strip() if entity else ""
-    return address and name_key(address)
+    return address and name_key(unicodedata.normalize("NFKC", address))
 
 
 class EmailAddresses:

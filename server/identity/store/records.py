@@ -175,7 +175,7 @@ class Profile:
     templates.
 
     ``groups`` has all groups of the entity, direct and inherited. ``suspended`` has the external groups that it has
-    lost because their auth method was disabled, and their ancestors. Only their MFA enforcements and deny rules apply.
+    lost because their auth method was disabled, and their ancestors. Only their enforcements and restrictions apply.
     ``compiled`` caches derived data, which stays valid for as long as the profile does.
     """
 

@@ -7,22 +7,29 @@ import ssl
 from caveau.tests.access_model import manual
 from caveau.tests.access_model.client import DAY
 from caveau.tests.access_model.credentials import Credential, Origin
-from caveau.tests.access_model.step import Impossible
 
 _TTL_SECONDS = 20 * DAY
+_MOUNTS = ("devices", "parent")
 
 
 class _Authority:
+    """An intermediate CA in the mount ``devices``, and its root in ``parent``."""
+
     def __init__(self, world):
-        self._world, self.deletion = world, ""
-        self.root("update", "sys/mounts/devices", type="pki", config={"max_lease_ttl": 3650 * DAY})
-        self.ca = self.root("update", "devices/root/generate/internal", common_name="CA", key_type="ec", ttl=3650 * DAY)
+        self._world, self.deletions, self.is_revoked = world, {}, False
+        for mount in _MOUNTS:
+            self.root("update", f"sys/mounts/{mount}", type="pki", config={"max_lease_ttl": 3650 * DAY})
+        self.root("update", "parent/root/generate/internal", common_name="Root", key_type="ec", ttl=3650 * DAY)
+        csr = self.root("update", "devices/intermediate/generate/internal", common_name="CA", key_type="ec").data["csr"]
+        self.ca = self.root("update", "parent/root/sign-intermediate", csr=csr, common_name="CA", ttl=999 * DAY).data
+        self.root("update", "devices/intermediate/set-signed", certificate=self.ca["certificate"])
         self.root("update", "devices/roles/any", allow_any_name=True, key_type="ec", ttl=_TTL_SECONDS)
         world.enable_auth("cert", "cert")
-        self.write_role()
+        self.write_role("any", self.ca)
 
-    def write_role(self):
-        self._world.client.root("update", "auth/cert/certs/any", certificate=self.ca.data["certificate"], token_type="batch")
+    def write_role(self, name, trusted):
+        settings = {"certificate": trusted["certificate"], "token_type": "batch"}
+        self._world.client.root("update", f"auth/cert/certs/{name}", **settings)
 
     def root(self, method, path, /, **data):
         with self._world.client.inside(""):
@@ -30,13 +37,19 @@ class _Authority:
 
 
 def issue_certificate(step):
-    world = step.world
-    if reply := world.use(_Authority).root("update", "devices/issue/any", common_name="laptop"):
+    """Its role trusts either the intermediate CA or only this certificate."""
+    world, authority = step.world, step.world.use(_Authority)
+    role = step.choose("trusted", {"CA": "any", "leaf": f"pinned-{len(world.ledger.all)}"})
+    if reply := authority.root("update", "devices/issue/any", common_name="laptop"):
+        if role != "any":
+            authority.write_role(role, reply.data)
         der = ssl.PEM_cert_to_DER_cert(reply.data["certificate"])
         certificate = Credential(manual.INDEPENDENT, "client certificate", "laptop", Origin(), is_reusable=True)
-        certificate.use = lambda: world.client.present(der, "auth/cert/login")
+        certificate.use = lambda: world.client.present(der, "auth/cert/login", name=role)
         certificate.secret, certificate.expires = reply.data, reply.data["expiration"]
         world.ledger.add(certificate)
+        if authority.is_revoked:
+            world.ledger.finish(certificate)
 
 
 def revoke_certificate(step):
@@ -49,39 +62,41 @@ def revoke_certificate(step):
 
 
 def revoke_issuer(step):
-    if step.world.use(_Authority).root("update", "devices/issuer/default/revoke"):
+    authority = step.world.use(_Authority)
+    path = step.choose("route", ["devices/issuer/default/revoke", "parent/issuer/default/revoke", "parent/revoke"])
+    if authority.root(
+        "update", path, **({"serial_number": authority.ca["serial_number"]} if path == "parent/revoke" else {})
+    ):
+        authority.is_revoked = True
         for certificate in step.world.ledger.live("client certificate").values():
             step.world.ledger.finish(certificate)
 
 
 def delete_issuer(step):
-    step.world.use(_Authority).root("delete", step.choose("route", ["devices/issuer/default", "devices/root"]))
+    path = f"{step.choose('mount', _MOUNTS)}/{step.choose('route', ['issuer/default', 'root'])}"
+    step.world.use(_Authority).root("delete", path)
 
 
 def disable_pki(step):
-    authority = step.world.use(_Authority)
-    authority.root("delete", "sys/mounts/devices")
+    authority, mount = step.world.use(_Authority), step.choose("mount", _MOUNTS)
+    authority.root("delete", f"sys/mounts/{mount}")
     deletions = authority.root("list", "sys/deletions").data.get("key_info", {})
-    authority.deletion = next((id_ for id_, info in deletions.items() if info["path"] == "devices/"), "")
-
-
-def _deletion(step):
-    if not (authority := step.world.use(_Authority)).deletion:
-        raise Impossible
-    return authority, f"sys/deletions/{authority.deletion}"
+    for id_, info in deletions.items():
+        if info["path"] == f"{mount}/":
+            authority.deletions[mount] = id_
 
 
 def restore_pki(step):
-    authority, path = _deletion(step)
-    authority.root("update", f"{path}/restore")
+    authority = step.world.use(_Authority)
+    authority.root("update", f"sys/deletions/{step.choose('mount', authority.deletions)}/restore")
 
 
 def purge_pki(step):
-    authority, path = _deletion(step)
-    authority.root("delete", path)
+    authority = step.world.use(_Authority)
+    authority.root("delete", f"sys/deletions/{step.choose('mount', authority.deletions)}")
 
 
 def recreate_certificate_role(step):
     authority = step.world.use(_Authority)
     step.world.client.root("delete", "auth/cert/certs/any")
-    authority.write_role()
+    authority.write_role("any", authority.ca)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import jwt
-from caveau.tests.access_model import logins
+from caveau.tests.access_model import events, logins
 from caveau.tests.access_model.client import DAY
 from caveau.tests.access_model.exceptions import MayBeEasier
 from caveau.tests.access_model.world import Account
@@ -52,3 +52,11 @@ def log_in_with_sso(step):
         logins.allow_easier(world, world.accounts_of(entity), MayBeEasier.MEMBERSHIP_REMOVED)
     if reply.auth.get("client_token"):
         logins.record_token(world, account.actor, reply.auth, account=account)
+
+
+def delete_sso_alias(step):
+    """Clean up after the provider, possibly after its auth method was disabled."""
+    world, alias = step.world, step.world.people.alias_of(step.world.use(_Provider).account)
+    if alias and world.client.send(world.client.root_token, "delete", f"identity/entity-alias/id/{alias.id}"):
+        events.to_alias(world, alias)
+        alias.exists = False

@@ -79,7 +79,8 @@ def delete_role_alias(step):
 def destroy_secret_id(step):
     step.actor(["admin"])
     credential = step.choose("secret ID", step.world.ledger.live("secret ID"))
-    route, key = step.choose("route", {name: (name, name.replace("-", "_")) for name in ("secret-id", "secret-id-accessor")})
+    route = step.choose("route", ["secret-id", "secret-id-accessor"])
+    key = route.replace("-", "_")
     method, path = step.choose("method", ["update", "delete"]), f"{_path(credential.origin.account)}/{route}/destroy"
     if step.send(method, path, **{key: credential.secret[key]}):
         step.world.ledger.finish(credential)

@@ -7,6 +7,7 @@ from caveau.tests.access_model.exceptions import MayEnd
 
 _MAX_ENDED_PER_KIND = 6
 _TOLERANCE_SECONDS = 1
+_APPLICATIONS = manual.CODE, manual.APPLICATION_LOGIN, manual.ACCESS_TOKEN
 
 
 def check_credentials(step):
@@ -51,7 +52,7 @@ def _cause_of_end(world, credential):
 
 
 def _suspension_of(world, credential):
-    if credential.row is manual.APPLICATION_LOGIN and world.lacks_factor(credential.origin):
+    if credential.row in _APPLICATIONS and world.lacks_factor(credential.origin):
         world.ledger.excuse(credential, MayEnd.NEEDS_FACTOR)
         return "a new requirement of a second factor"
     parent = credential.parent if credential.is_bound and credential.row is manual.ACCESS_TOKEN else None

@@ -89,6 +89,7 @@ async def test_an_excluded_common_name_does_not_evade_the_role(server, limit):
 
 
 TERRAFORM = APPS | {"allow_ip_sans": True, "allow_localhost": True}
+GLOB = {"allowed_domains": "*.lan", "allow_glob_domains": True}
 
 
 @pytest.mark.parametrize(
@@ -99,6 +100,7 @@ TERRAFORM = APPS | {"allow_ip_sans": True, "allow_localhost": True}
         (APPS | {"allowed_ip_sans_cidr": "192.0.2.0/24"}, BY_ADDRESS, {"allowed_ip_sans_cidr": ADDRESS}),
         (ANY_NAME, {"common_name": "Caveau.lan"}, {"allowed_domains": "caveau.lan"}),
         (ANY_NAME, {"common_name": "*.lan"}, {"allowed_domains": "*.lan"}),
+        (ANY_NAME | GLOB, {"common_name": "*.lan"}, {"allow_glob_domains": False}),
     ],
 )
 async def test_only_a_role_that_lists_it_certifies_a_name_of_the_server(server, general, request_, listing):

@@ -193,6 +193,32 @@ async def test_the_node_that_issues_codes_also_serves_the_discovery_document(two
     assert standby.link.connections == 1
 
 
+async def test_a_standby_leaves_it_to_the_active_node_to_end_a_login_without_a_second_factor(two):
+    active, standby = two.nodes
+    provider, callback = "identity/oidc/provider/default", "https://app.example/callback"
+    await active.ask("POST", "sys/auth/userpass", {"type": "userpass"})
+    await active.ask("POST", "auth/userpass/users/ann", {"password": "correct-horse"})
+    session = (await active.ask("POST", "auth/userpass/login/ann", {"password": "correct-horse"})).json["auth"]
+    await active.ask("POST", "identity/oidc/key/k", {"algorithm": "ES256", "allowed_client_ids": "*"})
+    client = {"redirect_uris": callback, "assignments": "allow_all", "key": "k", "refresh_token_ttl": "1h"}
+    await active.ask("POST", "identity/oidc/client/app", client)
+    stored = (await active.ask("GET", "identity/oidc/client/app")).json["data"]
+    body = {"client_id": stored["client_id"], "redirect_uri": callback}
+    query = body | {"response_type": "code", "scope": "openid", "state": "s"}
+    body["code"] = (await active.ask("POST", f"{provider}/authorize", query, session["client_token"])).json["code"]
+    body |= {"grant_type": "authorization_code", "client_secret": stored["client_secret"]}
+    token = (await active.ask("POST", f"{provider}/token", body, "")).json["access_token"]
+
+    async def status():
+        return (await standby.ask("GET", f"{provider}/userinfo", token="", authorization=f"Bearer {token}")).status
+
+    assert (await status(), standby.link.connections) == (200, 0)
+    method = (await active.ask("POST", "identity/mfa/method/totp", {"issuer": "home"})).json["data"]["method_id"]
+    rule = {"mfa_method_ids": method, "auth_method_types": "userpass"}
+    await active.ask("POST", "identity/mfa/login-enforcement/all", rule)
+    assert (await status(), standby.link.connections) == (401, 1)
+
+
 async def test_a_client_of_a_standby_is_counted_once(two):
     active, standby = two.nodes
     await active.ask("POST", "sys/internal/counters/config", {"enabled": "enable"})

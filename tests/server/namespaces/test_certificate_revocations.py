@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ssl
+from contextlib import suppress
 
 import pytest
 from caveau.common.errors import InvalidRequest, StorageDamaged
@@ -30,10 +31,9 @@ class Home(Server):
 
     async def logs_in(self, issued):
         chain = (ssl.PEM_cert_to_DER_cert(issued["certificate"]),)
-        try:
-            return bool(await self.call("update", f"{self.namespace}auth/cert/login", token="", peer_certificates=chain))
-        except InvalidRequest:
-            return False
+        with suppress(InvalidRequest):
+            return bool(await self.call("update", f"{self.namespace}auth/cert/login", {}, "", peer_certificates=chain))
+        return False
 
 
 @pytest.fixture(params=["", "team/"])
@@ -98,3 +98,18 @@ async def test_a_damaged_record_does_not_let_the_certificate_in(server):
     await damage(server, f"sys/disabled-ca/{uuid}")
     with pytest.raises(StorageDamaged):
         await server.logs_in(lost)
+
+
+@pytest.mark.parametrize("removed", ["sub/issuer/default", "sub/root", "sys/mounts/sub"])
+async def test_removing_an_intermediate_does_not_hide_that_its_parent_has_revoked_it(server, removed):
+    await server.write("sys/mounts/sub", type="pki")
+    csr = (await server.write("sub/intermediate/generate/internal", common_name="Sub", key_type="ec"))["csr"]
+    signed = await server.write("pki/root/sign-intermediate", csr=csr, common_name="Sub", ttl=2 * DAY)
+    await server.write("sub/intermediate/set-signed", certificate=signed["certificate"])
+    await server.write("sub/roles/any", allow_any_name=True, key_type="ec", ttl=DAY)
+    issued = await server.issue("sub")
+    await server.write(f"{server.namespace}auth/cert/certs/devices", certificate=issued["certificate"])
+    await server.call("delete", removed)
+    assert await server.logs_in(issued)
+    await server.write("pki/revoke", serial_number=signed["serial_number"])
+    assert not await server.logs_in(issued)

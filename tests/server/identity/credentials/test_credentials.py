@@ -555,3 +555,34 @@ async def test_a_join_code_cannot_escape_a_revocation_behind_newer_ones(server, 
     assert await user.post("identity/machine/app/join-code", address="https://caveau.example")
     await user.admin(f"{ENTITY}{user.id}/offboard")
     assert not await works(uses[0])
+
+
+@pytest.mark.parametrize("token_type", ["service", "batch"])
+async def test_requiring_a_second_factor_ends_what_a_session_without_one_has_authorized(server, token_type):
+    bob, kim = await User(server, "bob").add(), await User(server, "kim").add()
+    if token_type == "batch":
+        bob.session = await bob.log_in_for_batch_token()
+    uses, others = [*await bob.code(), *await bob.access_token()], await kim.access_token()
+    uses += await bob.refresh_token() if token_type == "service" else []
+    await bob.admin("identity/mfa/login-enforcement/bob", mfa_method_ids=server.method, identity_entity_ids=bob.id)
+    assert [await works(use) for use in (*others, *uses)] == [True, *[False] * len(uses)]
+    assert (await (await bob.app("plain")).authorize()).data["error"] == "login_required"
+
+
+async def test_a_batch_token_without_a_second_factor_is_recognized_after_its_mount_has_moved(server):
+    bob = await User(server, "bob").add()
+    bob.session = await bob.log_in_for_batch_token()
+    await bob.admin("sys/remount", **{"from": "auth/userpass", "to": "auth/moved"})
+    await bob.admin("sys/auth/userpass", type="userpass")
+    rule = {"mfa_method_ids": server.method, "auth_method_accessors": server.accessor}
+    await bob.admin("identity/mfa/login-enforcement/moved", **rule)
+    assert (await (await bob.app("plain")).authorize()).data["error"] == "login_required"
+
+
+async def test_disabling_an_auth_method_ends_what_its_batch_token_has_authorized(server):
+    bob = await User(server, "bob").add()
+    bob.session = await bob.log_in_for_batch_token()
+    uses = [*await bob.code(), *await bob.access_token()]
+    await server.call("delete", "sys/auth/userpass")
+    await restore_mount(server, None)
+    assert [await works(use) for use in uses] == [False, False]

@@ -135,6 +135,7 @@ HANDWRITTEN = {
 async def test_another_role_is_no_machine(server):
     await add(server, name="api")  # for the same service account
     await server.call("update", "auth/kubernetes/role/web", HANDWRITTEN)
+    await server.call("update", "identity/entity/name/machine-web")
     assert [each["name"] for each in (await server.call("read", "identity/machine")).data["machines"]] == ["api"]
     with pytest.raises(NotFound):
         await server.call("update", f"{WEB}/remove", {"mount": "kubernetes"})

@@ -652,7 +652,7 @@ async def test_requiring_a_second_factor_ends_the_logins_without_one(ann, http, 
     assert (await ann.status(), await bob.status()) == (200 if is_optional else 302, 200)
     if is_optional:
         return
-    assert await wiki.status(earlier_code) == 403
+    assert (await wiki.status(earlier_code), await wiki.status()) == (302, 302)
     assert (await wiki.authorize()).json["error"] == "login_required"
     pending = (await ann.post("auth/userpass/login/ann", {"password": PASSWORD})).json["auth"]["mfa_requirement"]
     payload = {method: [totp.code(totp.counter(server.clock.time()))]}

@@ -27,7 +27,9 @@ def problems(server):
     return [problem.cause for problem in server.core.problems.current() if problem.kind == "shared_email"]
 
 
-@pytest.mark.parametrize("spelling", ["ada@example.com", " Ada@Example.com"])
+@pytest.mark.parametrize(
+    "spelling", ["ada@example.com", " Ada@Example.com", "\N{FULLWIDTH LATIN SMALL LETTER A}da@example.com"]
+)
 async def test_the_identity_api_accepts_a_second_holder_with_a_warning(server, spelling):
     created = await server.call("update", "identity/entity", {"name": "eve", "metadata": {"email": spelling}})
     assert "Another entity has this email address" in created.warnings[0]

@@ -133,3 +133,25 @@ async def test_a_damaged_record_lifts_nothing(server):
     await damage(server, f"suspended-groups/{server.ann}")
     with pytest.raises(StorageDamaged):
         await server.readable()
+
+
+@pytest.mark.parametrize("restriction", ['min_wrapping_ttl = "1s"', 'required_parameters = ["reason"]'])
+async def test_a_restricted_path_does_not_become_unrestricted(server, restriction):
+    await server.policy("staff", f'path "kv/denied" {{ capabilities = ["read"] {restriction} }}')
+    assert await server.readable() == ["own"]
+    await server.call("delete", "sys/auth/sso")
+    assert await server.readable() == ["own"]
+
+
+@pytest.mark.parametrize("is_template", [False, True])
+async def test_a_move_does_not_take_a_grant_out_from_under_the_deny_rule(server, is_template):
+    await server.write("kv/team/staff", value="a")
+    name = f"{{{{identity.groups.ids.{server.staff}.name}}}}" if is_template else "staff"
+    await server.policy("ann" if is_template else "staff", f'path "kv/team/{name}" {{ capabilities = ["deny"] }}')
+    await server.write(f"sys/grants/entity/id/{server.ann}", grants={"kv/team/": "reader"})
+    await server.call("delete", "sys/auth/sso")
+    for alias in (await server.call("read", f"identity/entity/id/{server.ann}")).data["aliases"][1:]:
+        await server.call("delete", f"identity/entity-alias/id/{alias['id']}")
+    await server.write("sys/move", **{"from": "kv/team/", "to": "kv/crew/"})
+    with pytest.raises(PermissionDenied):
+        await server.call("read", "kv/crew/staff", token=await log_in(server, "ann"))
