@@ -11,7 +11,7 @@ from caveau.common.errors import InvalidRequest
 from caveau.framework.clients.http_client import HttpClient
 from caveau.server.mounts import plugins
 from caveau.tests.auth.directory import active_directory
-from caveau.tests.auth.test_aws import amazon  # noqa: F401
+from caveau.tests.auth.test_aws import amazon, moto  # noqa: F401
 from caveau.tests.auth.test_azure import microsoft  # noqa: F401
 from caveau.tests.auth.test_gcp import cloud  # noqa: F401
 from caveau.tests.auth.test_github import github  # noqa: F401
@@ -44,10 +44,9 @@ CASES = [
 
 
 @pytest.fixture(scope="module")
-def shared_peers(request, ldap, radius, tmp_path_factory):
-    peers = SimpleNamespace(amazon=request.getfixturevalue("amazon"), ldap=ldap, radius=radius)
+def shared_peers(ldap, radius, tmp_path_factory):
+    peers = SimpleNamespace(ldap=ldap, radius=radius)
     peers.provider = web_tokens.Provider()
-    peers.amazon.instance_session = peers.amazon.session(peers.amazon.web, peers.amazon.machine)
     with (
         active_directory(ldap.port) as peers.active_directory,
         serve_okta(tmp_path_factory.mktemp("okta")) as peers.okta,
@@ -63,9 +62,13 @@ def shared_peers(request, ldap, radius, tmp_path_factory):
 @pytest.fixture
 def peers(request, shared_peers):
     mocks = {"microsoft": "microsoft", "google": "cloud", "kubernetes": "kubernetes_mock", "github": "github"}
-    return SimpleNamespace(
+    peers = SimpleNamespace(
         **vars(shared_peers), **{name: request.getfixturevalue(mock) for name, mock in mocks.items()}
     )
+    if request.node.callspec.params["mount"] == "auth/aws":  # Its account is slow to set up.
+        peers.amazon = request.getfixturevalue("amazon")
+        peers.amazon.instance_session = peers.amazon.session(peers.amazon.web, peers.amazon.machine)
+    return peers
 
 
 @pytest.fixture
