@@ -73,7 +73,7 @@ def check_server_names(names: Names, role: RoleFields, server_names: Iterable[st
     protected = set(map(_spelling, server_names))
     for name in map(_spelling, (names.common_name, *names.hosts, *map(str, names.addresses))):
         if name not in listed and any(_covers(name, server_name) for server_name in protected):
-            setting = "allowed_ip_sans_cidr" if ip_address(name) else "allowed_domains, with allow_bare_domains"
+            setting = "allowed_ip_sans_cidr" if ip_address(name) else "allowed_domains, without allow_glob_domains"
             raise InvalidRequest(
                 f"a certificate for {name} could impersonate this server, so the role must list that in {setting}"
             )

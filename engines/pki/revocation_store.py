@@ -100,9 +100,14 @@ class RevocationStore(Store):
         certificate = parse_certificate(der)
         if certificate is None or certificate.issuer == certificate.subject:
             return []
+        present = (await self.authorities(IntactView(storage))).issuers
         issuers = (await self._known_authorities(IntactView(storage))).issuers_of_certificate(certificate)
+        # A deleted issuer counts as expired: its revocation still applies, but it vouches for nothing.
         return [
-            (issuer.certificate.public_bytes(Encoding.DER), issuer.certificate.not_valid_after_utc.timestamp())
+            (
+                issuer.certificate.public_bytes(Encoding.DER),
+                issuer.certificate.not_valid_after_utc.timestamp() if issuer.id in present else 0.0,
+            )
             for issuer in issuers
         ]
 
@@ -120,15 +125,11 @@ class RevocationStore(Store):
     async def remember_deleted(self, storage: View, deleted: Iterable[Issuer]) -> None:
         """Keep the issuers that are being deleted if a login must know them: the revoked ones, and those that lead to
         a parent, which another mount may revoke."""
-        now = self.clock.earliest()
-
-        def is_needed(issuer: Issuer) -> bool:
-            return bool(issuer.revoked) or (not issuer.self_signed and issuer.expires_at > now)
-
-        if needed := list(filter(is_needed, deleted)):
+        if needed := [issuer for issuer in deleted if issuer.revoked or not issuer.self_signed]:
             raw = await get_intact(storage, DELETED_ISSUERS)
-            earlier = filter(is_needed, Authorities.decode(raw).issuers.values() if raw else ())
-            storage.put(DELETED_ISSUERS, _without_keys([*earlier, *needed]).encode())
+            issuers = [*(Authorities.decode(raw).issuers.values() if raw else ()), *needed]
+            unique = {(issuer.der, bool(issuer.revoked)): issuer for issuer in issuers}
+            storage.put(DELETED_ISSUERS, _without_keys(unique.values()).encode())
 
     async def login_entries(self, storage: ReadView) -> AsyncIterator[tuple[dict[str, bytes], float]]:
         """Yield the entries that ``has_revoked_certificate`` and ``issuer_certificates`` need, with no private key.
@@ -153,7 +154,8 @@ class RevocationStore(Store):
                 has_revocations = True
         # An intermediate CA leads to its parent, which another mount may revoke.
         if issuers and (has_revocations or any(issuer.revoked or not issuer.self_signed for issuer in issuers)):
-            yield {AUTHORITIES: _without_keys(issuers).encode()}, last_expiry
+            present = _without_keys((await self.authorities(storage)).issuers.values())
+            yield {AUTHORITIES: present.encode(), DELETED_ISSUERS: _without_keys(issuers).encode()}, last_expiry
 
     async def revocation_by(
         self, storage: ReadView, authorities: Authorities, issuer: Issuer, serial: str

@@ -327,6 +327,7 @@ class TidyRoutes(CrlStore):
         for issuer in list(authorities.issuers.values()):
             if issuer.expires_at < cutoff and issuer.id != authorities.default_issuer and issuer != setup_issuer:
                 authorities = authorities.without_issuer(issuer)
+                await self.remember_deleted(storage, [issuer])
                 _log.warning("removed the issuer %s of %s, which has expired:\n%s", issuer.id, self.context.mount_point,
                              issuer.pem)  # fmt: skip
         if authorities is not before:

@@ -244,12 +244,12 @@ class World:
         return [rule for name in policy_names for rule in self.rules.get(name, ())]
 
     def rules_for(self, entity, policy_names):
-        """Return the rules of these policies, and as denials, the restrictions of groups lost with an auth method."""
+        """Return the rules of these policies, and the restrictions of the groups that were lost with an auth method."""
         groups = self.people.suspended_groups[entity] & {*self.directory.groups.values()}
         records = [self.client.root("read", f"identity/group/id/{id_}").data for id_ in sorted(groups)]
         lost = self.rules_of(name for record in records for name in record["policies"] or ())
-        denials = [policies.Rule(rule.pattern, ("deny",)) for rule in lost if rule.restricts]
-        return [*self.rules_of(policy_names), *denials]
+        kept = [rule._replace(capabilities=tuple({"deny"} & {*rule.capabilities})) for rule in lost if rule.restricts]
+        return [*self.rules_of(policy_names), *kept]
 
     def lacks_factor(self, origin):
         """Return whether a login has proved no second factor, although every login of its account needs one now."""

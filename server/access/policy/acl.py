@@ -16,7 +16,7 @@ from .merged_rule import Decision, MergedRule, intern_merged_rule
 from .parse import Policy, Rule
 from .paths import PathRules, can_override, has_wild_segment, normalize_slashes, specificity
 from .respelled import RespelledRules
-from .restrictions import denies, restricts
+from .restrictions import restricts, without_capabilities
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
@@ -76,7 +76,9 @@ class ACL:
                 if rule.expiration is not None and not self._track_expiration(rule.expiration, now):
                     continue
                 if "{{" in rule.path:
-                    subject = identity.with_suspended_groups if identity and denies(rule) else identity
+                    subject = identity
+                    if identity and restricts(rule) and render_rule(rule.path, identity) is None:
+                        subject, rule = identity.with_suspended_groups, without_capabilities(rule)
                     rendered = render_rule(rule.path, subject, slashes=policy.template_slashes,
                                         wildcards=policy.template_wildcards)  # fmt: skip
                     path, char = rendered or (None, "")

@@ -25,7 +25,7 @@ from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
 from . import ACL, Policy, builtin, parse_policy
 from .kv_grants import Grantee, with_grants
-from .restrictions import as_denials
+from .restrictions import as_denials, only_restrictions
 
 _log = logging.getLogger("caveau.server.policy.policies")
 
@@ -247,7 +247,7 @@ class PolicyStore:
         else:
             records = {name: raw for name, (_, raw) in zip(stored_names, stored, strict=True) if raw}
             policies = await self._decode_all(names, records)
-            policies += map(as_denials, await self._decode_all(suspended, records))
+            policies += map(only_restrictions, await self._decode_all(suspended, records))
             limits = [as_denials(policy) for policy in await self._decode_all(omitted, records)]
             if sum(len(policy.rules) for policy in (*policies, *limits)) <= _MAX_INLINE_COMPILE_RULES:
                 acl = self._compile(policies, limits, profile)

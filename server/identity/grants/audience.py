@@ -55,6 +55,8 @@ class Audience:
         for id_ in sorted(entity_ids):
             if (profile := await identity.profile(view, id_)) is not None:  # pragma: no branch - only after damage
                 yield profile
+                if profile.suspended:  # Restoring the auth method must not give the member more access either.
+                    yield profile.with_suspended_groups
 
     async def token_policies(self, req: CoreRequest, member: Profile) -> TokenPolicies:
         """Return the policies that a member's tokens can have in addition to those of the entity and its groups."""

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.policy import ACL, Policy
 from ...access.policy.kv_grants import GrantsACL, MountGrants, endpoints_of, is_folder
-from ...access.policy.restrictions import as_denials, denies, matched_part, restricts
+from ...access.policy.restrictions import denies, matched_part, only_restrictions, restricts
 from ...access.policy.samples import OTHER, relative_to, rule_segments, sample_names
 from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
@@ -104,7 +104,7 @@ class Comparison:
             kept = {name for source in sources if source.id != holder.record.id for name in source.policies}
             kept = (kept | {*holder.record.policies}) & own.keys()
             for name in (own.keys() & member.with_suspended_groups.policies).difference(member.policies):
-                own[f"suspended {name}"] = as_denials(own[name])  # A login may also add the whole policy.
+                own[f"suspended {name}"] = only_restrictions(own[name])  # A login may also add the whole policy.
                 kept.add(f"suspended {name}")
             key = frozenset(kept), *(tuple(_patterns(policy, member)) for policy in own.values()), *own
             if key not in results:  # Most members of a group have the same rules.

@@ -36,7 +36,7 @@ _MAX_NAMED: Final = 10  # entities in a problem
 def _key(entity: Entity | None) -> str:
     """Applications ignore letter case, and some also the spaces around an address and its Unicode form."""
     address = entity.metadata.get("email", "").strip() if entity else ""
-    return address and name_key(unicodedata.normalize("NFKC", address))
+    return address and name_key(unicodedata.normalize("NFKC", address.casefold()))
 
 
 class EmailAddresses:

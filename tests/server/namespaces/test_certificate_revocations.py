@@ -100,8 +100,8 @@ async def test_a_damaged_record_does_not_let_the_certificate_in(server):
         await server.logs_in(lost)
 
 
-@pytest.mark.parametrize("removed", ["sub/issuer/default", "sub/root", "sys/mounts/sub"])
-async def test_removing_an_intermediate_does_not_hide_that_its_parent_has_revoked_it(server, removed):
+async def pin_a_leaf_of_an_intermediate(server):
+    """Return the intermediate's request and certificate, and the leaf."""
     await server.write("sys/mounts/sub", type="pki")
     csr = (await server.write("sub/intermediate/generate/internal", common_name="Sub", key_type="ec"))["csr"]
     signed = await server.write("pki/root/sign-intermediate", csr=csr, common_name="Sub", ttl=2 * DAY)
@@ -109,6 +109,25 @@ async def test_removing_an_intermediate_does_not_hide_that_its_parent_has_revoke
     await server.write("sub/roles/any", allow_any_name=True, key_type="ec", ttl=DAY)
     issued = await server.issue("sub")
     await server.write(f"{server.namespace}auth/cert/certs/devices", certificate=issued["certificate"])
+    return csr, signed, issued
+
+
+@pytest.mark.parametrize("is_disabled", [False, True])
+async def test_a_deleted_intermediate_does_not_hide_the_revocation_of_its_renewal(server, is_disabled):
+    csr, _, issued = await pin_a_leaf_of_an_intermediate(server)
+    renewal = await server.write("pki/root/sign-intermediate", csr=csr, common_name="Sub", ttl=3 * DAY)
+    await server.write("sub/intermediate/set-signed", certificate=renewal["certificate"])
+    await server.call("delete", "sub/issuer/default")
+    if is_disabled:
+        await server.call("delete", "sys/mounts/sub")
+    assert await server.logs_in(issued)
+    await server.write("pki/revoke", serial_number=renewal["serial_number"])
+    assert not await server.logs_in(issued)
+
+
+@pytest.mark.parametrize("removed", ["sub/issuer/default", "sub/root", "sys/mounts/sub"])
+async def test_removing_an_intermediate_does_not_hide_that_its_parent_has_revoked_it(server, removed):
+    _, signed, issued = await pin_a_leaf_of_an_intermediate(server)
     await server.call("delete", removed)
     assert await server.logs_in(issued)
     await server.write("pki/revoke", serial_number=signed["serial_number"])

@@ -135,12 +135,36 @@ async def test_a_damaged_record_lifts_nothing(server):
         await server.readable()
 
 
+@pytest.mark.parametrize("is_template", [False, True])
 @pytest.mark.parametrize("restriction", ['min_wrapping_ttl = "1s"', 'required_parameters = ["reason"]'])
-async def test_a_restricted_path_does_not_become_unrestricted(server, restriction):
-    await server.policy("staff", f'path "kv/denied" {{ capabilities = ["read"] {restriction} }}')
-    assert await server.readable() == ["own"]
+async def test_a_restricted_path_does_not_become_unrestricted(server, restriction, is_template):
+    name = f"{{{{identity.groups.ids.{server.staff}.name}}}}" if is_template else "staff"
+    rule = f'path "kv/{name}" {{ capabilities = ["read"] {restriction} }}'
+    await server.policy("ann", allow("kv/*") + rule * is_template)
+    await server.policy("staff", "# none" if is_template else rule)
+    assert await server.readable() == ["own", "denied"]
     await server.call("delete", "sys/auth/sso")
-    assert await server.readable() == ["own"]
+    assert await server.readable() == ["own", "denied"]
+
+
+async def test_a_restriction_denies_no_more_than_it_did(server):
+    await server.policy("ann", allow("*"))
+    await server.policy("staff", 'path "*" { capabilities = ["list"] pagination_limit = 1000 }')
+    await server.call("delete", "sys/auth/sso")
+    assert await server.readable() == ["own", "staff", "denied"]
+
+
+async def test_a_move_does_not_free_a_grant_for_the_time_after_the_restore(server):
+    await server.write("kv/team/staff", value="a")
+    await server.write(f"sys/grants/entity/id/{server.ann}", grants={"kv/team/": "reader"})
+    new_path = 'path "kv/crew/*" { capabilities = ["update"] denied_parameters = {"x" = []} }'
+    await server.policy("staff", 'path "kv/team/staff" { capabilities = ["deny"] }' + new_path)
+    await server.call("delete", "sys/auth/sso")
+    await server.write("sys/move", **{"from": "kv/team/", "to": "kv/crew/"})
+    await server.restore()
+    await server.log_in_with_sso("staff")
+    with pytest.raises(PermissionDenied):
+        await server.call("read", "kv/crew/staff", token=await log_in(server, "ann"))
 
 
 @pytest.mark.parametrize("is_template", [False, True])
