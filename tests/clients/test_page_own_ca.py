@@ -99,7 +99,8 @@ def test_caddy_on_the_same_machine_gets_a_certificate(page, accessible, home, tm
 
 
 def test_the_certificate_of_the_server_is_named_and_cannot_be_revoked(page, home):
-    home.client.write("pki/roles/other", allow_any_name=True, allow_ip_sans=True, ttl="1h")
+    listed = {"allowed_domains": "localhost,caveau", "allowed_ip_sans_cidr": "127.0.0.1"}
+    home.client.write("pki/roles/other", allow_any_name=True, ttl="1h", **listed)
     lookalike = {"common_name": "localhost", "alt_names": "caveau,127.0.0.1"}  # newer, and with the server's names
     serial = home.client.write("pki/issue/other", **lookalike)["data"]["serial_number"]
     log_in(page, home)

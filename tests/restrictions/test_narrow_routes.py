@@ -51,6 +51,7 @@ HARMLESS = {
     "It proves the current factor, or chooses a key that the caller would otherwise receive": {
         "identity/mfa/method/totp/*": "code confirm current_code current_passkey key"
     },
+    "It only turns a warning into an error": {"identity/entity*": "unique_email", "identity/persona*": "unique_email"},
     "It only keeps the old key shares valid for longer": {"sys/rekey*": "verify_delivery"},
     "It shapes the caller's own result": {
         "pki/*": "pkcs12_encoder pkcs12_password key_type key_bits key_ref use_pss basic_constraints_valid_for_non_ca "

@@ -171,7 +171,7 @@ class Directory(Folder[T]):
 class EntityStore(Directory[Entity]):
     def __init__(self, namespace: Namespace, problems: Problems) -> None:
         super().__init__(f"{namespace.prefix}identity/", "entity", "alias", Entity)
-        self.emails = EmailAddresses(namespace, self, problems)
+        self.emails = EmailAddresses(namespace, Folder(self.path, Entity), problems)  # without a reference cycle
 
     @override
     async def save(self, view: View, new: Entity, old: Entity | None = None) -> None:
