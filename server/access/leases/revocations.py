@@ -32,6 +32,7 @@ from ...mounts.mounts import Router
 from ..expiry.expiry import Expiry, Lane
 from ..expiry.expiry_index import DueEntry, ExpiryIndex, is_due
 from ..expiry.lease_index import PAGE_SIZE, escape, unescape
+from ..tokens.entry import CUTOFFS
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .abandoned import abandoned_key, abandoned_record, report_abandoned
 from .lease import (
@@ -391,8 +392,11 @@ class Revocations:
     def _precedes_cutoff(self, entry: LeaseEntry | TokenEntry, folder: str, cutoff_ms: int) -> bool:
         issue_time = entry.issue_time if isinstance(entry, LeaseEntry) else entry.creation_time
         # The placeholder of a damaged token has no time, and no path.
-        if isinstance(entry, TokenEntry) and issue_time and self._tokens.disabled.is_pending(self._namespace, folder):
-            return self._tokens.disabled.covers(entry)
+        if isinstance(entry, TokenEntry) and issue_time:
+            if self._tokens.disabled.is_pending(self._namespace, folder):
+                return self._tokens.disabled.covers(entry)
+            if any(cutoff >= cutoff_ms for cutoff in entry.extensions.get(CUTOFFS, ())):
+                return False  # The job of a later cutoff has overtaken this one.
         # A time in the future is from before the clock was set back.
         return int(issue_time * 1000) <= cutoff_ms or issue_time > self._clock.time()
 

@@ -82,3 +82,26 @@ async def test_a_standby_denies_the_tokens_too():
         assert (await standby.ask("GET", "auth/token/lookup-self", token=tokens[0])).status == 200
         await active.call("delete", "sys/auth/people")
         assert (await standby.ask("GET", "auth/token/lookup-self", token=tokens[0])).status == 403
+
+
+async def test_the_job_of_an_earlier_cutoff_spares_a_new_token_if_it_finishes_last(server, tokens, monkeypatch):
+    for _ in range(2):
+        await server.call("delete", "sys/auth/people")
+        await enable(server)
+        new = [await log_in(server) for _ in range(USERS)]
+    jobs, expire = [], revocations.Revocations._expire_under_prefix
+
+    async def postpone(self, due):
+        jobs.append(due)
+
+    server.clock.advance(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(revocations.Revocations, "_expire_under_prefix", postpone)
+        await server.seal()
+        await server.unseal()
+        server.tenant.namespaces.reaper.task.cancel()
+        await server.reap()
+    assert len(jobs) > 1
+    for due in sorted(jobs, key=lambda due: -due.when):
+        await expire(server.tenant.revocations, due)
+    assert all([await server.alive(token) for token in new])
