@@ -38,7 +38,7 @@ class Home(Server):
 
 @pytest.fixture(params=["", "team/"])
 async def server(request, monkeypatch):
-    monkeypatch.setattr(certificate_revocations, "_BATCH_SIZE", 2)
+    monkeypatch.setattr(certificate_revocations, "_BATCH_SIZE", 3)
     server = await Home().start()
     server.namespace = request.param
     await server.write("sys/namespaces/team")

@@ -154,14 +154,24 @@ async def test_a_restriction_denies_no_more_than_it_did(server):
     assert await server.readable() == ["own", "staff", "denied"]
 
 
-async def test_a_move_does_not_free_a_grant_for_the_time_after_the_restore(server):
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        ('"kv/team/staff" { capabilities = ["deny"] }', 'capabilities = ["update"] denied_parameters = {"x" = []}'),
+        ('"kv/*" { capabilities = ["read"] min_wrapping_ttl = "1s" }', 'capabilities = ["list"]'),
+    ],
+)
+async def test_a_move_does_not_free_a_grant_for_the_time_after_the_restore(server, old, new):
     await server.write("kv/team/staff", value="a")
     await server.write(f"sys/grants/entity/id/{server.ann}", grants={"kv/team/": "reader"})
-    new_path = 'path "kv/crew/*" { capabilities = ["update"] denied_parameters = {"x" = []} }'
-    await server.policy("staff", 'path "kv/team/staff" { capabilities = ["deny"] }' + new_path)
+    await server.policy("staff", f'path {old} path "kv/crew/*" {{ {new} }}')
+    for alias in (await server.call("read", f"identity/entity/id/{server.ann}")).data["aliases"][1:]:
+        await server.call("delete", f"identity/entity-alias/id/{alias['id']}")  # Its logins could add any policy.
     await server.call("delete", "sys/auth/sso")
     await server.write("sys/move", **{"from": "kv/team/", "to": "kv/crew/"})
     await server.restore()
+    accessor = server.tenant.router["auth/sso/"].entry.accessor
+    await server.write("identity/entity-alias", name="ann", mount_accessor=accessor, canonical_id=server.ann)
     await server.log_in_with_sso("staff")
     with pytest.raises(PermissionDenied):
         await server.call("read", "kv/crew/staff", token=await log_in(server, "ann"))
