@@ -23,8 +23,9 @@ from ..requests.privileged import root_view
 from ..requests.quota_enforcement import QuotaEnforcer
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import ALIAS_METADATA, CREATOR, OMITTED_POLICIES, ORIGIN
+from ..tokens.entry import ALIAS_METADATA, CREATOR, ORIGIN
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry, TokenStore
+from .inherited_policies import inherited_policies
 from .logins import Logins, build_auth_response, token_type
 from .token_roles import ROLES, Role, TokenRoles, matches
 
@@ -133,9 +134,7 @@ class TokenCreation(RouteGroup, TokenRoles):
         requested = _requested_limits(p, kind, sudo)
         limits, warnings = (requested, list[str]()) if role is None else _apply_role_limits(requested, role)
         policies = _resolve_policies(p, role, effective_parent, sudo)
-        omitted = sorted({*parent.policies, *parent.omitted_policies}.difference(policies))
-        if omitted and entity_id and await _has_entity(req, self.entities, parent, entity_id):
-            extensions[OMITTED_POLICIES] = omitted
+        extensions |= await inherited_policies(req, self.entities, entity_id, policies)
         if kind == "batch":
             if "root" in policies:
                 raise InvalidRequest("batch tokens cannot be root tokens")
@@ -291,14 +290,6 @@ async def _entity_of(req: CoreRequest, entities: Subjects, alias: str, role: Rol
         return await entities.login(root_view(req), req.mount.entry, alias)
     except PermissionDenied:
         raise PermissionDenied("entity from given entity alias is disabled") from None
-
-
-async def _has_entity(req: CoreRequest, entities: Subjects, token: TokenEntry, entity_id: str) -> bool:
-    """Return whether a token has this entity, or one that was merged into it."""
-    if token.entity_id in ("", entity_id):
-        return bool(token.entity_id)
-    profile = await entities.profile(root_view(req), token.entity_id)
-    return profile is not None and profile.id == entity_id
 
 
 def _check_batch_limits(**limits: int) -> None:

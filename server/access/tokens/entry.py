@@ -17,6 +17,8 @@ from ....framework.messages import NOTHING
 
 ACCOUNT = "account?"
 """Key in ``TokenEntry.extensions``: the user or role of a batch token's login, since it has no ``internal``."""
+ANCESTOR_POLICIES = "ancestor_policies?"
+"""Key in ``TokenEntry.extensions``: the policies of a token's ancestors with other entities, by entity ID."""
 ALIAS_METADATA = "aliases?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.alias_metadata``. None stands for the token's own ``meta``."""
 BROWSER = "browser?"

@@ -67,3 +67,16 @@ async def test_a_token_for_another_entity_has_only_that_entitys_restrictions(ser
     entity = (await server.lookup(job))["entity_id"]
     await server.call("update", f"sys/grants/entity/id/{entity}", {"grants": {"kv/home/": "reader"}})
     assert await readable(server, job) == ["wifi", "diary"]
+
+
+@pytest.mark.parametrize(
+    "detour", [{"at": "auth/token/create-orphan"}, {"at": "auth/token/create/any", "entity_alias": "job"}]
+)
+async def test_a_detour_through_another_identity_keeps_the_restriction(server, detour):
+    accessor = server.tenant.router["auth/token/"].entry.accessor
+    alias = {"name": "own", "mount_accessor": accessor, "canonical_id": server.mia}
+    await server.call("update", "identity/entity-alias", alias)
+    await server.call("update", "auth/token/roles/any", {"allowed_entity_aliases": "*"})
+    middle = await server.token(["children"], by=await server.token(["children"], by=server.session, **detour))
+    child = await server.token(["default"], by=middle, at="auth/token/create/any", entity_alias="own")
+    assert await readable(server, child) == ["wifi"]
