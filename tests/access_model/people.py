@@ -65,7 +65,11 @@ class People:
     def set_email(self, entity, address):
         for other, holders in self.email_holders.items():
             if entity in holders and other != address.lower():
+                was_first = holders[0] == entity
                 holders.remove(entity)
+                holders[:0] = [None] * was_first  # Applications still have the first holder's account.
+                if not any(holders):
+                    holders.clear()
         if address and entity not in self.email_holders[address.lower()]:
             self.email_holders[address.lower()].append(entity)
 
@@ -77,6 +81,9 @@ class People:
     def merge(self, source, target):
         self._successors[source] = target
         self.suspended_groups[target] |= self.suspended_groups[source]
+        for holders in self.email_holders.values():
+            if holders[:1] == [source] and target in holders:
+                holders.insert(0, holders.pop(holders.index(target)))
         self.set_email(source, "")
         for alias in self.aliases:
             alias.entity = self.successor_of(alias.entity)

@@ -90,6 +90,7 @@ class MergeRoutes(RouteGroup):
         await self.requirements.save_entity(req, merged, target)
         for source in sources:
             await self.revoker.revoke_for_merged_entity(req, source)
+            await identity.emails.hand_over(view, source, merged)
             merged = await identity.merge(view, merged, source, [a for a in source.aliases if a.id not in drop_ids])
         return None
 

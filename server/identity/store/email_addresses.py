@@ -1,10 +1,12 @@
 """Remembers which entity was the first to have an email address, because applications link accounts by that address.
 
     identity/email/<hash>         the IDs of the entities with this address, in the order in which they got it
-    identity/shared-email/<hash>  marks an address that several entities have
+    identity/shared-email/<hash>  marks an address that is not verified for all of them
     identity/email-index          the version history for which the index is complete
 
-Releases up to 0.11.0 do not maintain the index, so an entity's record decides whether it still has the address.
+If the first entity gives the address up, a placeholder keeps its place for as long as others have the address, because
+applications still have its accounts. Releases up to 0.11.0 do not maintain the index, so an entity's record
+decides whether it still has the address.
 """
 
 from __future__ import annotations
@@ -29,6 +31,7 @@ from .records import Entity, name_key
 
 TAKEN_MESSAGE: Final = "another user has this email address, and applications would take the two for one person"
 _PROBLEM: Final = "shared_email"
+_FORMER_HOLDER: Final = "-"
 _BATCH_SIZE: Final = 200  # addresses that one transaction adds to the index
 _MAX_NAMED: Final = 10  # entities in a problem
 
@@ -49,10 +52,10 @@ class EmailAddresses:
         """Return whether an entity has an address that no other entity has had for longer. Raises DamagedEntry."""
         if not (key := _key(entity)):
             return False
-        for id_ in (await view.get(self._index + key) or b"").decode().split():
-            if id_ == entity.id or _key(await self._entities.get(view, id_)) == key:
-                return id_ == entity.id
-        return True
+        ids = await self._holder_ids(view, key)
+        if entity.id in ids:
+            return ids[0] == entity.id
+        return not await self._current_holders(view, key, ids)
 
     async def is_taken(self, view: ReadView, new: Entity, old: Entity | None = None) -> bool:
         """Return whether a change gives an entity an address that another one has."""
@@ -66,13 +69,31 @@ class EmailAddresses:
             if new and (key := _key(new)):
                 await self._add_holders(view, key, [new.id])
 
-    async def _add_holders(self, view: View, key: str, added: Sequence[str]) -> None:
-        """Damage must not prevent the deletion of a user. A damaged entity keeps its place."""
+    async def hand_over(self, view: View, source: Entity, target: Entity) -> None:
+        """Before a merge, give the target the source's place if both have the same address."""
+        if _key(source) == _key(target) and await self.is_first_holder(IntactView(view), source):
+            ids = await self._holder_ids(IntactView(view), _key(source))
+            view.put(self._index + _key(source), " ".join(dict.fromkeys([target.id, *ids])).encode())
+
+    async def _holder_ids(self, view: ReadView, key: str) -> list[str]:
+        return (await view.get(self._index + key) or b"").decode().split()
+
+    async def _current_holders(self, view: ReadView, key: str, ids: Sequence[str]) -> dict[str, str]:
+        """Return the names of the entities that still have the address, by ID. A damaged one keeps its place."""
         intact, holders = IntactView(view), dict[str, str]()
-        for id_ in [*(await intact.get(self._index + key) or b"").decode().split(), *added]:
+        for id_ in ids:
             entity = await self._entities.get(intact, id_)
             if _key(entity) == key or self._entities.path + id_ in intact.skipped:
                 holders[id_] = entity.name if entity else id_
+        return holders
+
+    async def _add_holders(self, view: View, key: str, added: Sequence[str]) -> None:
+        """Damage must not prevent the deletion of a user."""
+        ids = await self._holder_ids(IntactView(view), key)
+        holders = await self._current_holders(view, key, ids)
+        if holders and ids[0] not in holders:
+            holders = {_FORMER_HOLDER: _FORMER_HOLDER} | holders
+        holders |= await self._current_holders(view, key, added)
         if holders:
             view.put(self._index + key, " ".join(holders).encode())
         else:
@@ -88,10 +109,10 @@ class EmailAddresses:
         if len(names) < 2:
             self._problems.clear(_PROBLEM, subject)
             return
-        cause = (
-            f"these entities have the same email address, which is verified only for the first: "
-            f"{', '.join(names[:_MAX_NAMED])}"
-        )
+        shown = ", ".join(name for name in names[:_MAX_NAMED] if name != _FORMER_HOLDER)
+        cause = f"these entities have the same email address, which is verified only for the first: {shown}"
+        if names[0] == _FORMER_HOLDER:
+            cause = f"another entity had the email address of these first, so it is not verified: {shown}"
         self._problems.report(_PROBLEM, subject, AdvanceNotice(cause), log=False)
 
     async def open(self, store: Store) -> None:
@@ -102,8 +123,9 @@ class EmailAddresses:
             await self._complete_index(store)
             await store.change({self._marker: history})
         for key in await view.list(self._shared):
-            ids = (await view.get(self._index + key) or b"").decode().split()
-            self._report(key, [entity.name for id_ in ids if (entity := await self._entities.get(view, id_))])
+            ids = await self._holder_ids(view, key)
+            names = (await self._current_holders(store, key, ids)).values()
+            self._report(key, [*{_FORMER_HOLDER}.intersection(ids), *names])
 
     async def _complete_index(self, store: Store) -> None:
         """Nothing shows when these entities got their address, so the oldest one counts as the first."""

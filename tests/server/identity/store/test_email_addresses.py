@@ -61,11 +61,24 @@ async def test_user_add_and_the_ui_reject_a_second_holder(server, path, body):
 
 
 @pytest.mark.parametrize(("op", "body"), [("delete", {}), ("update", {"metadata": {"email": "other@example.com"}})])
-async def test_the_second_holder_becomes_the_first_when_that_one_gives_it_up(server, op, body):
+async def test_the_second_holder_is_not_verified_until_its_address_is_set_again(server, op, body):
     eve = await server.entity("eve", metadata=EMAIL)
     await server.call(op, "identity/entity/name/ada", body)
+    await server.seal()
+    await server.unseal()
+    assert not await is_verified(server, eve)
+    assert problems(server)[0].endswith("not verified: eve")
+    for metadata in {}, EMAIL:
+        await server.write("entity/name/eve", metadata=metadata)
     assert await is_verified(server, eve)
     assert not problems(server)
+
+
+@pytest.mark.parametrize("target", ["eve", "bob"])
+async def test_a_merge_passes_the_address_only_to_the_same_person(server, target):
+    ids = {"eve": await server.entity("eve", metadata=EMAIL), "bob": await server.entity("bob")}
+    await server.write("entity/merge", from_entity_ids=[server.provider.id], to_entity_id=ids[target])
+    assert (await is_verified(server, ids["eve"]), not problems(server)) == (target == "eve", target == "eve")
 
 
 async def test_an_older_entity_does_not_take_the_address_from_its_first_holder(server):
