@@ -62,6 +62,17 @@ class MergedRule:
         capabilities = {capability for _, rule in self.rules for capability in rule.capabilities}
         return bool(capabilities) and "deny" not in capabilities
 
+    def limited_to(self, limit: Rule) -> MergedRule:
+        """Return these rules without the capabilities that ``limit`` lacks, and with its list filter."""
+        kept, filter_path = limit.capabilities | {"deny"}, limit.filter_path or self.rule.filter_path
+        if self.rule.capabilities <= kept and filter_path == self.rule.filter_path:
+            return self
+        rules = (
+            (policy, replace(rule, capabilities=rule.capabilities & kept, filter_path=filter_path))
+            for policy, rule in self.rules
+        )
+        return MergedRule(self.path, tuple(rules))
+
     @cached_property
     def rule(self) -> Rule:
         return _merge_rules([rule for _, rule in self.rules])

@@ -247,16 +247,16 @@ class PolicyStore:
         else:
             records = {name: raw for name, (_, raw) in zip(stored_names, stored, strict=True) if raw}
             policies = await self._decode_all(names, records)
-            policies += map(only_restrictions, await self._decode_all(suspended, records))
+            former = await self._decode_all(suspended, records)
             limits = [as_denials(policy) for policy in await self._decode_all(omitted, records)]
-            if sum(len(policy.rules) for policy in (*policies, *limits)) <= _MAX_INLINE_COMPILE_RULES:
-                acl = self._compile(policies, limits, profile)
+            if sum(len(policy.rules) for policy in (*policies, *former, *limits)) <= _MAX_INLINE_COMPILE_RULES:
+                acl = self._compile(policies, former, limits, profile)
             else:
                 async with self._thread_lock:
                     cached = compiled.get(cache_key)
                     if cached is not None and self._is_current(cached):  # compiled by another request in the meantime
                         return cached[0]
-                    acl = await asyncio.to_thread(self._compile, policies, limits, profile)
+                    acl = await asyncio.to_thread(self._compile, policies, former, limits, profile)
             for blocked in acl.blocked:
                 _log.warning("%s", blocked.explain(f"entity {profile.id}" if profile else ""))
         compiled.put(cache_key, (acl, stored, store.watch(stored)))
@@ -270,11 +270,18 @@ class PolicyStore:
         ]
         return [item.policy for item in decoded if item]
 
-    def _compile(self, policies: list[Policy], limits: list[Policy], profile: Grantee | None) -> ACL:
-        """The deny rules in ``limits`` apply only to grants."""
-        now = self._clock.time()
-        acl = ACL(policies, profile, now=now)
-        with_limits = ACL(policies + limits, profile, now=now) if any(each.rules for each in limits) else acl
+    def _compile(
+        self, policies: list[Policy], former: list[Policy], limits: list[Policy], profile: Grantee | None
+    ) -> ACL:
+        """``former`` are the policies of suspended groups. The deny rules in ``limits`` apply only to grants."""
+        now, ceiling = self._clock.time(), None
+        if profile is not None and (before := profile.with_suspended_groups) is not profile:
+            # A rule also restricts by overriding a wider one, so nothing is allowed that the groups did not allow.
+            ceiling = ACL(policies + former, before, now=now)
+            policies = [*policies, *map(only_restrictions, former)]
+        acl = with_limits = ACL(policies, profile, now=now, ceiling=ceiling)
+        if any(each.rules for each in limits):
+            with_limits = ACL(policies + limits, profile, now=now, ceiling=ceiling)
         return with_grants(acl, profile, self._router, with_limits)
 
     def _is_current(self, cached: CachedAcl) -> bool:

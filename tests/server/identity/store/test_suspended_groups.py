@@ -98,6 +98,18 @@ async def test_a_deny_rule_still_has_the_name_of_the_group_in_its_template(serve
     assert await server.readable() == ["own"]
 
 
+@pytest.mark.parametrize("path", ["kv/staff", "kv/{{identity.groups.ids.ID.name}}"])
+async def test_a_rule_that_allows_less_than_a_wider_one_still_overrides_it(server, path):
+    await server.policy("ann", allow("kv/*"))
+    await server.policy("staff", f'path "{path.replace("ID", server.staff)}" {{ capabilities = ["read"] }}')
+    await server.call("delete", "sys/auth/sso")
+    token = await log_in(server, "ann")
+    assert await server.readable() == ["own", "staff", "denied"]
+    await server.call("update", "kv/own", {"value": "b"}, token)
+    with pytest.raises(PermissionDenied):
+        await server.call("update", "kv/staff", {"value": "b"}, token)
+
+
 async def log_in_without_the_group(server):
     await server.restore()
     await server.log_in_with_sso()
