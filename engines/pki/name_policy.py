@@ -70,13 +70,18 @@ def check_server_names(names: Names, role: RoleFields, server_names: Iterable[st
     networks = (ipaddress.ip_network(cidr, strict=False) for cidr in role.allowed_ip_sans_cidr if "/" in cidr)
     single_addresses = [str(network[0]) for network in networks if network.num_addresses == 1]
     listed = {*map(_spelling, (*domains, *role.allowed_ip_sans_cidr, *single_addresses))}
+    requested = (names.common_name, *names.hosts, *map(str, names.addresses))
+    if name := impersonating_name((name for name in requested if _spelling(name) not in listed), server_names):
+        setting = "allowed_ip_sans_cidr" if ip_address(name) else "allowed_domains, without allow_glob_domains"
+        raise InvalidRequest(
+            f"a certificate for {name} could impersonate this server, so the role must list that in {setting}"
+        )
+
+
+def impersonating_name(names: Iterable[str], server_names: Iterable[str]) -> str:
+    """Return the first of ``names`` that a TLS client would accept for one of ``server_names``, or ""."""
     protected = set(map(_spelling, server_names))
-    for name in map(_spelling, (names.common_name, *names.hosts, *map(str, names.addresses))):
-        if name not in listed and any(_covers(name, server_name) for server_name in protected):
-            setting = "allowed_ip_sans_cidr" if ip_address(name) else "allowed_domains, without allow_glob_domains"
-            raise InvalidRequest(
-                f"a certificate for {name} could impersonate this server, so the role must list that in {setting}"
-            )
+    return next((name for name in map(_spelling, names) if any(_covers(name, other) for other in protected)), "")
 
 
 def _spelling(name: str) -> str:

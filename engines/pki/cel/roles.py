@@ -7,6 +7,7 @@ from typing import Annotated, Any
 
 import orjson
 from cryptography import x509
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from ....common.errors import InvalidRequest, existing
 from ....framework.listing import list_response
@@ -15,7 +16,7 @@ from ....framework.params import Field, PageParams, Params
 from ....framework.routes import delete, list_, patch, read, update
 from ....framework.toolkit.cel import CEL_ROLES, CelEngine, Message, ProgramParams
 from ....framework.wire import SECONDS
-from .. import pem, responses
+from .. import name_policy, pem, responses
 from ..certificate_builder import CertificateTemplate
 from ..intermediates import subordinate_path_length
 from ..issuance import IssuanceBase, IssuedCertificate, RequestedValidity
@@ -175,6 +176,14 @@ class CelRoutes(CelEngine, IssuanceBase):
         issued = await self.sign_template(
             req.storage, authorities, issuer, to_sign, bits, pss=output.get("use_pss", False)
         )
+        if self.context.system and self.system.signs_listener():
+            # The signed certificate is checked, because a program can also give its names as a raw extension.
+            names = _server_names(x509.load_der_x509_certificate(issued.der))
+            if name := name_policy.impersonating_name(names, await self.system.listener_names()):
+                raise InvalidRequest(
+                    f"a certificate for {name} could impersonate this server, so it needs a role that lists that name, "
+                    "and not a CEL role"
+                )
         if not output.get("no_store"):
             await self.store_issued(req.storage, issued.serial, issued.der)
         return issued
@@ -189,3 +198,16 @@ class CelRoutes(CelEngine, IssuanceBase):
             ttl = int(data["expiration"] - self.clock.time())
             lease = Lease("certificate", ttl, ttl, renewable=False, internal={"serial_number": issued.serial})
         return Response(data=data, warnings=[*issued.warnings, *output.get("warnings", ())], lease=lease)
+
+
+def _server_names(certificate: x509.Certificate) -> list[str]:
+    """Return the names for which a TLS client could accept a certificate from a server."""
+    try:
+        extensions = [extension.value for extension in certificate.extensions]
+    except ValueError, x509.UnsupportedGeneralNameType:
+        raise InvalidRequest("the CEL program returned a malformed extension") from None
+    if x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]) in extensions:
+        return []
+    sans = [name for each in extensions if isinstance(each, x509.SubjectAlternativeName) for name in each]
+    hosts = [name for name in sans if isinstance(name, x509.DNSName | x509.IPAddress)]
+    return [str(name.value) for name in (*certificate.subject.get_attributes_for_oid(x509.NameOID.COMMON_NAME), *hosts)]

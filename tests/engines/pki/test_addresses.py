@@ -110,3 +110,20 @@ async def test_only_a_role_that_lists_it_certifies_a_name_of_the_server(server, 
     assert await issue(server, general, request_, "other")
     assert await issue(server, general, {"common_name": "a.apps.lan"}, "pki")
     assert await issue(server, general | listing, request_, "pki")
+
+
+@pytest.mark.parametrize(
+    ("mount", "template", "is_rejected"),
+    [
+        ("pki", "DNSNames: ['a.lan', 'Caveau.lan']", True),
+        ("pki", "Subject: PKIX.Name{CommonName: 'caveau.lan'}", True),
+        ("pki", "DNSNames: ['a.lan']", False),
+        ("pki", "DNSNames: ['caveau.lan'], ExtKeyUsage: [ExtKeyUsage.ExtKeyUsageClientAuth]", False),
+        ("other", "DNSNames: ['caveau.lan']", False),
+    ],
+)
+async def test_a_cel_role_does_not_certify_a_name_of_the_server(server, mount, template, is_rejected):
+    program = {"expression": f"ValidationOutput{{key_type: 'ec', template: CertTemplate{{{template}}}}}"}
+    await server.call("update", f"{mount}/cel/roles/any", {"cel_program": program})
+    with pytest.raises(InvalidRequest, match="could impersonate this server") if is_rejected else nullcontext():
+        assert (await server.call("update", f"{mount}/cel/issue/any")).data["certificate"]
