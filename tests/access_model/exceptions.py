@@ -17,7 +17,6 @@ class MayEnd(Enum):
     CALLERS_SESSION = "The caller's session is spared, but what it has authorized follows the user's other sessions."
     REPORTED = "The caller lacks the permission for this part of a revocation, and the response says so."
     ORPHANED = "It has lost its parent, but a token for another entity still depends on the user who created it."
-    LOST_COOKIE = "The browser has lost its ID, which the same session gives it again."
     NEEDS_FACTOR = "Its login had no second factor, and one has been required since."
     REMOVED_BY_PERMISSION = "A caller who may remove it has done something that can."
 

@@ -69,7 +69,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         raw_code, headers = random_id(_CODE_LENGTH), dict[str, str]()
         if client.protected_address:
             browser_id, headers = await self.tokens.claim_browser(req)
-            raw_code, code = code_prefix(browser_id) + raw_code, replace(code, browser_id=browser_id)
+            raw_code = code_prefix(browser_id) + raw_code
+            code = replace(code, browser_id=browser_id, login_host=self.login_host(req, provider))
         self.store_code(req, raw_code, code)
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True, headers=headers)
 

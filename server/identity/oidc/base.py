@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from typing import Annotated, Any
+from urllib.parse import urlsplit
 
 from ....common.errors import InvalidRequest, NeedsLeader, existing
 from ....framework import Field, NoParams, Params, Response, View, list_, read
@@ -16,7 +17,7 @@ from ...access.requests.routing import RoutingTable
 from ...mounts.route_groups import RouteGroup
 from ..store.records import Profile
 from ..store.store import IdentityStore
-from .records import OidcCollections
+from .records import OidcCollections, Provider
 from .session import ProviderTokens
 
 _ISSUER_PATTERN = re.compile(r"https?://[A-Za-z0-9.\-_\[\]:]*[A-Za-z0-9\]]")
@@ -103,6 +104,10 @@ class OidcEngine(RouteGroup):
         namespace = req.namespace.path.strip("/")
         middle = f"{root}/{namespace}/" if namespace else f"{root}/"
         return f"{(base or self.api_addr()).rstrip('/')}/{middle}{req.mount_point}oidc{path}"
+
+    def login_host(self, req: CoreRequest, provider: Provider) -> str:
+        """Return the host name at which browsers log in through a provider. Raises NeedsLeader, like ``oidc_url``."""
+        return urlsplit(self.oidc_url(req, provider.issuer, "")).hostname or ""
 
     # Roles and clients that sign with a key
 

@@ -61,7 +61,7 @@ class GateRoutes(TokenRoutes):
         client, provider = await self._application(req, p.name)
         if problem := _proxy_problem(req, client):
             return _page(403, problem)
-        user = await self._logged_in_user(req, client)
+        user = await self._logged_in_user(req, client, provider)
         if user is None:
             return self._begin_login(req, client, provider) if _is_navigation(req) else _page(401, "Log in first.")
         await self._check_assignment(req, client, user)
@@ -78,7 +78,7 @@ class GateRoutes(TokenRoutes):
             return _page(403, problem)
         path, _, query_text = headers["x-forwarded-uri"].partition("?")
         if path == _LOGOUT_PATH:
-            # The logout page finds the browser's logins by a cookie, which it lacks if the server has another name now.
+            # The logout page finds the browser's logins by a cookie, which the browser may have discarded.
             grants, view = self.identity.refresh_grants, self.identity.view(req)
             if (login := _login_in_cookie(req)) and await grants.get(view, *login):
                 grants.delete(view, *login)
@@ -92,7 +92,8 @@ class GateRoutes(TokenRoutes):
         return_url = client.protected_address + _return_path(query.get("state", ""))
         code = await self._take_gate_code(req, client, query.get("code", ""), verifier)
         user = None if code is None else await self._user_of_code(req, code)
-        if code is None or user is None:  # For example, another tab has replaced the verifier. The login starts again.
+        if code is None or user is None or code.login_host not in ("", self.login_host(req, provider)):
+            # For example, another tab has replaced the verifier. The login starts again.
             return _redirect(return_url)
         await self._check_assignment(req, client, user)
         self.tokens.audit_as(req, user, allowed=True)
@@ -120,13 +121,16 @@ class GateRoutes(TokenRoutes):
             raise Unavailable("the application's client lacks authorization_code, or the default provider excludes it")
         return client, provider
 
-    async def _logged_in_user(self, req: CoreRequest, client: Client) -> Profile | None:
+    async def _logged_in_user(self, req: CoreRequest, client: Client, provider: Provider) -> Profile | None:
         if (login := _login_in_cookie(req)) is None:
             return None
         entity_id, name = login
         grants, view = self.identity.refresh_grants, self.identity.area.committed
         grant = await grants.get_cached(view, entity_id, name)
         if grant is None or not client.has_gate_login(grant) or self.clock.time() >= grant.expire_time:
+            return None
+        # Under another name, the server does not get the browser's ID, so a logout would miss this login.
+        if grant.login_host not in ("", self.login_host(req, provider)):
             return None
         user = await self.enabled_profile(entity_id)
         is_current = user is not None and user.id == entity_id and await self.tokens.has_login(req, grant, user)
@@ -201,6 +205,7 @@ class GateRoutes(TokenRoutes):
             has_mfa=code.has_mfa,
             protected_address=client.protected_address,
             browser_id=code.browser_id,
+            login_host=code.login_host,
             browser=await self.tokens.browser_name(req, code),
         )
         if not await self.tokens.has_login(req, grant, user):

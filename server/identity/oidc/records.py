@@ -221,6 +221,7 @@ class Code(Settings):
     is_delegated: bool = later_field(False, ignorable=True)  # the user's token is not a direct login
     has_mfa: bool = later_field(False, ignorable=True)  # as in ``RefreshGrant``
     browser_id: str = later_field("")  # for a protected application; see ``store/browsers.py``
+    login_host: str = later_field("", ignorable=True)  # as in ``RefreshGrant``
 
 
 class OidcCollections:

@@ -55,6 +55,7 @@ class RefreshGrant(StoredRecord):
     # A node that does not know these fields can only revoke such a grant.
     protected_address: str = later_field("", ignorable=True)
     browser_id: str = later_field("", ignorable=True)  # see ``browsers.py``
+    login_host: str = later_field("", ignorable=True)  # the server's host, which has the cookie with that ID
     browser: str = later_field("", ignorable=True)  # as in ``TokenEntry``
 
 

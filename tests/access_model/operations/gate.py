@@ -7,7 +7,6 @@ from urllib.parse import parse_qsl, urlencode, urlsplit
 
 from caveau.tests.access_model import applications
 from caveau.tests.access_model.client import DAY
-from caveau.tests.access_model.exceptions import MayEnd
 
 _HOST = "protected.example"
 _LOGIN_TTL_SECONDS = 30 * DAY
@@ -16,15 +15,13 @@ _SHARED_BY = ("editor", "short", "reader")  # The others have a browser of their
 
 @dataclass(eq=False)
 class _Browser:
-    """A new one with the same ``application_cookies`` stands for a browser that has lost the server's cookies."""
-
     application_cookies: dict = field(default_factory=dict)
     server_cookies: dict = field(default_factory=dict)
 
 
 class _Gate:
     def __init__(self, world):
-        self.world, self.browsers = world, {}
+        self.world, self.browsers, self.renames = world, {}, 0
         settings = {"protected_address": f"https://{_HOST}", "assignments": ["allow_all"], "key": "quick"}
         world.client.root("update", "identity/oidc/client/protected", **settings)
 
@@ -43,12 +40,8 @@ class _Gate:
 
     def end_logins(self, browser, except_entity=None):
         for credential in self.world.ledger.all:
-            if (other := credential.origin.browser) is None or credential.entity == except_entity:
-                continue
-            if other is browser:
+            if credential.origin.browser is browser and credential.entity != except_entity:
                 self.world.ledger.finish(credential)
-            elif other.application_cookies is browser.application_cookies:
-                self.world.ledger.excuse(credential, MayEnd.LOST_COOKIE)
 
 
 def _begin(step):
@@ -77,8 +70,6 @@ def _finish(step, code):
     for old in world.ledger.live("cookie").values():  # The new cookie replaces the browser's previous one.
         if old.origin.browser is browser:
             world.ledger.finish(old)
-        elif old.origin.browser.application_cookies is browser.application_cookies:
-            world.ledger.excuse(old, MayEnd.LOST_COOKIE)
     browser.application_cookies |= cookies
 
     def use():
@@ -122,6 +113,10 @@ def log_out_at_protected_application(step):
 
 
 def rename_server(step):
-    """Browsers do not send the cookies of the server's old host to the new one."""
+    """Browsers do not send the cookies of the server's old host to the new one, so no logout could end their logins."""
     gate = step.world.use(_Gate)
-    gate.browsers = {name: _Browser(browser.application_cookies) for name, browser in gate.browsers.items()}
+    gate.renames += 1
+    step.world.client.root("update", applications.PROVIDER, issuer=f"https://name{gate.renames}.example")
+    for browser in gate.browsers.values():
+        browser.server_cookies.clear()
+        gate.end_logins(browser)

@@ -602,6 +602,7 @@ async def test_the_address_is_stored_as_a_browser_spells_it(server, ann):
 
 async def test_access_can_be_removed_after_the_server_has_moved_to_the_applications_host(server, ann):
     await server.call("update", "sys/config/address", {"address": f"{APP}:8200"})
+    await ann.enter()
     await server.call("update", CLIENT, {"assignments": []})
     assert await ann.status() == 403
 
@@ -659,3 +660,9 @@ async def test_requiring_a_second_factor_ends_the_logins_without_one(ann, http, 
     login = await ann.post("sys/mfa/validate", {"mfa_request_id": pending["mfa_request_id"], "mfa_payload": payload})
     ann.token = login.json["auth"]["client_token"]
     await ann.enter()
+
+
+@pytest.mark.parametrize(("address", "status"), [("https://new.example", 302), ("https://caveau.example:8200", 200)])
+async def test_a_login_ends_when_a_logout_could_no_longer_find_it(server, ann, address, status):
+    await server.call("update", "sys/config/address", {"address": address})
+    assert await ann.status() == status
