@@ -16,6 +16,7 @@ from ...framework.wire import INT
 from ...storage.store import Transaction
 from ..access.policy import Decision
 from ..access.policy.parameters import allows_derived, denies_value, mentions
+from ..access.policy.parse import Rule
 from ..access.policy.templating import fill_filter_path
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.privileged import root_view, routing_of
@@ -97,23 +98,24 @@ def authorize_without_body(req: CoreRequest, route: Route) -> Decision:
 
 def authorize_derived_parameter(req: CoreRequest, name: str, value: str | list[str], source: str) -> None:
     """Implement ``Request.authorize_parameter`` with the rule that has allowed the request."""
-    rule = None if req.decision is None else req.decision.rule
-    if rule is not None and not allows_derived(rule, name, value, source, req.data):
+    if not all(allows_derived(rule, name, value, source, req.data) for rule in _allowing_rules(req)):
         origin = f"the value that {source} sets" if source else "the default value"
         raise PermissionDenied(DENIED, f"The policy does not allow {origin} for the parameter {name}.")
 
 
 def policy_mentions(req: CoreRequest, name: str) -> bool:
     """Implement ``Request.policy_mentions``."""
-    rule = None if req.decision is None else req.decision.rule
-    return rule is not None and mentions(rule, name)
+    return any(mentions(rule, name) for rule in _allowing_rules(req))
 
 
 def authorize_spelling(req: CoreRequest, name: str, values: list[str]) -> None:
     """Implement ``Request.authorize_spelling`` with the rule that has allowed the request."""
-    rule = None if req.decision is None else req.decision.rule
-    if rule is not None and denies_value(rule, name, values):
+    if any(denies_value(rule, name, values) for rule in _allowing_rules(req)):
         raise PermissionDenied(DENIED, f"The policy denies another spelling of this value for the parameter {name}.")
+
+
+def _allowing_rules(req: CoreRequest) -> tuple[Rule, ...]:
+    return () if req.decision is None else req.decision.rules
 
 
 def _deny(req: CoreRequest, decision: Decision) -> NoReturn:

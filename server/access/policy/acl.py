@@ -16,7 +16,7 @@ from .merged_rule import Decision, MergedRule, intern_merged_rule
 from .parse import Policy, Rule
 from .paths import PathRules, can_override, has_wild_segment, normalize_slashes, specificity
 from .respelled import RespelledRules
-from .restrictions import restricts, without_capabilities
+from .restrictions import restricts
 from .templating import fill_filter_path, render_rule
 
 if TYPE_CHECKING:
@@ -57,17 +57,11 @@ class ACL:
 
     ``blocked`` lists the rules that a template value would widen. They grant nothing, and their intended path is
     denied, because otherwise a restriction could be lost. A ``deny`` rule is never blocked.
-
-    Policies allow an operation only if the ACL ``ceiling`` has that capability too.
     """
 
-    def __init__(
-        self, policies: Iterable[Policy], identity: Subject | None = None, *, now: float, ceiling: ACL | None = None
-    ) -> None:
-        self._ceiling = ceiling
-        self.expires_at: float | None = ceiling and ceiling.expires_at
-        # When the last of the ignored policies and rules expired.
-        self.valid_from: float | None = ceiling and ceiling.valid_from
+    def __init__(self, policies: Iterable[Policy], identity: Subject | None = None, *, now: float) -> None:
+        self.expires_at: float | None = None
+        self.valid_from: float | None = None  # when the last of the ignored policies and rules expired
         self.blocked: list[BlockedRule] = []
         rules: dict[str, list[tuple[str, Rule]]] = {}
         denied: dict[tuple[str, bool], MergedRule] = {}
@@ -82,10 +76,7 @@ class ACL:
                 if rule.expiration is not None and not self._track_expiration(rule.expiration, now):
                     continue
                 if "{{" in rule.path:
-                    subject = identity
-                    if identity and restricts(rule) and render_rule(rule.path, identity) is None:
-                        subject, rule = identity.with_suspended_groups, without_capabilities(rule)
-                    rendered = render_rule(rule.path, subject, slashes=policy.template_slashes,
+                    rendered = render_rule(rule.path, identity, slashes=policy.template_slashes,
                                         wildcards=policy.template_wildcards)  # fmt: skip
                     path, char = rendered or (None, "")
                     if path is not None and char:
@@ -148,22 +139,20 @@ class ACL:
             return _ROOT
         return self._evaluate(self._find_rule(op, path), op, path, data, wrap_ttl)
 
-    def rule_for(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
-        """Return the rule that decides ``op`` on a canonical path, which contains ``names``."""
-        return self._find_rule(op, path, names)
+    def rule_for(self, op: str, path: str) -> MergedRule | None:
+        """Return the rule that decides ``op`` on a path without case-insensitive names, such as that of a secret."""
+        return self._find_rule(op, path)
 
     def _find_rule(self, op: str, path: str, names: Sequence[PathName] = ()) -> MergedRule | None:
         """Find the rule for a canonical path. A rule for any spelling of its ``names`` applies."""
         if names and not any(name.case_sensitive for name in names):
-            merged = self._respelled.find(op, path, names)
-        elif op in ("list", "scan"):
-            merged = self._rules.find_for_list(path if path.endswith("/") else path + "/")
-        elif (merged := self._rule_cache.get(path)) is None:
+            return self._respelled.find(op, path, names)
+        if op in ("list", "scan"):
+            return self._rules.find_for_list(path if path.endswith("/") else path + "/")
+        if (merged := self._rule_cache.get(path)) is None:
             merged = self._rules.find(path)
             if merged is not None and len(path) <= _MAX_CACHED_PATH_LENGTH:
                 self._rule_cache.put(path, merged)
-        if self._ceiling is not None and merged and (limit := self._ceiling.rule_for(op, path, names)):
-            return merged.limited_to(limit.rule)
         return merged
 
     def _evaluate(
@@ -283,8 +272,6 @@ class ACL:
 
     def is_uniform(self, folder: str) -> bool:
         """Return whether the same rule applies to all paths that start with ``folder``."""
-        if self._ceiling is not None and not self._ceiling.is_uniform(folder):
-            return False
         return self.is_root or next(self._rules.partially_matching_prefix(folder), None) is None
 
     def capabilities(self, path: str, names: Sequence[PathName] = ()) -> list[str]:

@@ -146,6 +146,9 @@ class _Contribution(NamedTuple):
 class Grantee(Subject, Protocol):
     @property
     def grants_by_holder(self) -> Sequence[tuple[str, tuple[KvGrant, ...]]]: ...
+    @property
+    def with_suspended_groups(self) -> Grantee:
+        """The same user with the groups that it has lost with an auth method. Without any, this is the same object."""
 
 
 def with_grants(acl: ACL, profile: Grantee | None, router: Router, denials: ACL | None = None) -> ACL:

@@ -30,7 +30,7 @@ class Decision:
     ``ACL.visible_keys``. ``control`` has the required approvals, or None. With ``filter_before_paging``, ``after`` and
     ``limit`` apply to the filtered list, because otherwise the boundaries of pages would reveal the hidden keys.
     ``templated`` is whether only rules with an identity template allow the operation. ``lacks_capability`` is whether
-    the rule does not grant the operation at all, as opposed to restricting it. ``rule`` has the parameter constraints.
+    the rule does not grant the operation at all, as opposed to restricting it. ``rules`` constrain the parameters.
     """
 
     allowed: bool
@@ -46,7 +46,7 @@ class Decision:
     filter_before_paging: bool = False
     templated: bool = False
     lacks_capability: bool = False
-    rule: Rule | None = field(default=None, compare=False, repr=False)
+    rules: tuple[Rule, ...] = field(default=(), compare=False, repr=False)
 
 
 class MergedRule:
@@ -61,17 +61,6 @@ class MergedRule:
         """Return whether any operation is allowed, without merging the rules."""
         capabilities = {capability for _, rule in self.rules for capability in rule.capabilities}
         return bool(capabilities) and "deny" not in capabilities
-
-    def limited_to(self, limit: Rule) -> MergedRule:
-        """Return these rules without the capabilities that ``limit`` lacks, and with its list filter."""
-        kept, filter_path = limit.capabilities | {"deny"}, limit.filter_path or self.rule.filter_path
-        if self.rule.capabilities <= kept and filter_path == self.rule.filter_path:
-            return self
-        rules = (
-            (policy, replace(rule, capabilities=rule.capabilities & kept, filter_path=filter_path))
-            for policy, rule in self.rules
-        )
-        return MergedRule(self.path, tuple(rules))
 
     @cached_property
     def rule(self) -> Rule:
@@ -105,7 +94,7 @@ class MergedRule:
             or tuple(sources),
             reason="" if allowed else f"the rule does not grant {operation}",
             lacks_capability=not allowed,
-            rule=rule,
+            rules=(rule,),
             pagination_limit=rule.pagination_limit if is_listing else 0,
             filter_path=rule.filter_path if is_listing else "",
             control=_control(rule, operation) if allowed else None,

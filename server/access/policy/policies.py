@@ -24,8 +24,9 @@ from ...mounts.mounts import Router
 from ..expiry.expiry_index import ExpiryIndex, is_due
 from ..expiry.lease_index import escape, unescape
 from . import ACL, Policy, builtin, parse_policy
+from .intersection import IntersectionACL
 from .kv_grants import Grantee, with_grants
-from .restrictions import as_denials, only_restrictions
+from .restrictions import as_denials
 
 _log = logging.getLogger("caveau.server.policy.policies")
 
@@ -226,7 +227,7 @@ class PolicyStore:
     ) -> ACL:
         """Return the ACL for ``token_policies``, plus the policies and KV grants of the entity's ``profile``.
 
-        For ``omitted``, see ``TokenEntry.omitted_policies``. The ACL is cached until one of its policies changes. One
+        For ``omitted``, see ``TokenEntry.ancestor_policies``. The ACL is cached until one of its policies changes. One
         that depends on a profile is discarded with that profile.
         """
         compiled: RecentCache[tuple[str, ...], CachedAcl] = self._compiled if profile is None else profile.compiled
@@ -271,18 +272,18 @@ class PolicyStore:
         return [item.policy for item in decoded if item]
 
     def _compile(
-        self, policies: list[Policy], former: list[Policy], limits: list[Policy], profile: Grantee | None
+        self, policies: list[Policy], suspended: list[Policy], limits: list[Policy], profile: Grantee | None
     ) -> ACL:
-        """``former`` are the policies of suspended groups. The deny rules in ``limits`` apply only to grants."""
-        now, ceiling = self._clock.time(), None
-        if profile is not None and (before := profile.with_suspended_groups) is not profile:
-            # A rule also restricts by overriding a wider one, so nothing is allowed that the groups did not allow.
-            ceiling = ACL(policies + former, before, now=now)
-            policies = [*policies, *map(only_restrictions, former)]
-        acl = with_limits = ACL(policies, profile, now=now, ceiling=ceiling)
-        if any(each.rules for each in limits):
-            with_limits = ACL(policies + limits, profile, now=now, ceiling=ceiling)
-        return with_grants(acl, profile, self._router, with_limits)
+        """``suspended`` are the policies of suspended groups. The deny rules in ``limits`` apply only to grants."""
+        now = self._clock.time()
+
+        def compile_for(policies: list[Policy], profile: Grantee | None) -> ACL:
+            acl = ACL(policies, profile, now=now)
+            with_limits = ACL(policies + limits, profile, now=now) if any(each.rules for each in limits) else acl
+            return with_grants(acl, profile, self._router, with_limits)
+
+        acl, former = compile_for(policies, profile), profile and profile.with_suspended_groups
+        return acl if former is profile else IntersectionACL(acl, compile_for(policies + suspended, former))
 
     def _is_current(self, cached: CachedAcl) -> bool:
         """Return whether a cached ACL is still valid: its policies are unchanged and none has expired."""

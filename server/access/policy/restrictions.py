@@ -28,15 +28,6 @@ def as_denials(policy: Policy) -> Policy:
     return replace(policy, rules=tuple(rules))
 
 
-def without_capabilities(rule: Rule) -> Rule:
-    """Return a rule that restricts or denies as before, but allows nothing."""
-    return replace(rule, capabilities=rule.capabilities & {"deny"})
-
-
-def only_restrictions(policy: Policy) -> Policy:
-    return replace(policy, rules=tuple(without_capabilities(rule) for rule in policy.rules if restricts(rule)))
-
-
 def matched_part(pattern: str, path: str) -> str | None:
     """Return what the rule path ``pattern`` matches of a secret, or of a folder if ``path`` ends in a slash.
 

@@ -40,9 +40,6 @@ class Subject(Named, Protocol):
     def groups(self) -> Sequence[Named]: ...
     @property
     def policies(self) -> tuple[str, ...]: ...
-    @property
-    def with_suspended_groups(self) -> Subject:
-        """The subject to which restrictions apply. It also has the groups that it has lost with an auth method."""
 
     @property
     def compiled(self) -> RecentCache[Any, Any]:

@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.policy import ACL, Policy
 from ...access.policy.kv_grants import GrantsACL, MountGrants, endpoints_of, is_folder
-from ...access.policy.restrictions import denies, matched_part, only_restrictions, restricts
+from ...access.policy.restrictions import denies, matched_part, restricts
 from ...access.policy.samples import OTHER, relative_to, rule_segments, sample_names
 from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
@@ -103,9 +103,6 @@ class Comparison:
             sources: tuple[Entity | Group, ...] = (member.entity, *member.groups)
             kept = {name for source in sources if source.id != holder.record.id for name in source.policies}
             kept = (kept | {*holder.record.policies}) & own.keys()
-            for name in (own.keys() & member.with_suspended_groups.policies).difference(member.policies):
-                own[f"suspended {name}"] = only_restrictions(own[name])  # A login may also add the whole policy.
-                kept.add(f"suspended {name}")
             key = frozenset(kept), *(tuple(_patterns(policy, member)) for policy in own.values()), *own
             if key not in results:  # Most members of a group have the same rules.
                 results[key] = [result async for result in self._compare_tokens(change, member, own, kept)]
@@ -265,7 +262,7 @@ def _samples(change: Transition, patterns: Sequence[str]) -> Iterator[tuple[str,
 
 def _render(pattern: str, member: Profile) -> str:
     """Return the path of a rule for a member, or an empty string if a template has no value."""
-    rendered = render_rule(pattern, member.with_suspended_groups)
+    rendered = render_rule(pattern, member)
     return "" if rendered is None else rendered[0]
 
 

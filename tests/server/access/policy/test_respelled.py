@@ -18,7 +18,6 @@ def normalize(name):
 def compile_rules(rules, value=""):
     text = "\n".join(f'path "{path}" {{ capabilities = ["{word}"] }}' for path, word in rules.items())
     entity = SimpleNamespace(name=value, aliases={})
-    entity.with_suspended_groups = entity
     return ACL([parse_policy("p", text.replace("NAME", "{{identity.entity.name}}"))], entity, now=0)
 
 

@@ -22,8 +22,6 @@ class AliasOrGroup:
 
 @dataclass(frozen=True)
 class Entity:
-    with_suspended_groups = property(lambda self: self)
-
     id: str = "e-1"
     name: str = "ann"
     metadata: dict[str, str] = field(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 
 import jwt
 import pytest
@@ -159,9 +159,60 @@ async def test_a_restricted_path_does_not_become_unrestricted(server, restrictio
     assert await server.readable() == ["own", "denied"]
 
 
+async def test_the_group_no_longer_widens_the_allowed_parameters(server):
+    for name in ("ann", "staff"):
+        await server.policy(
+            name, f'path "kv/own" {{ capabilities = ["update"] allowed_parameters = {{value = ["{name}"]}} }}'
+        )
+    await server.call("delete", "sys/auth/sso")
+    token = await log_in(server, "ann")
+    await server.call("update", "kv/own", {"value": "ann"}, token)
+    with pytest.raises(PermissionDenied):
+        await server.call("update", "kv/own", {"value": "staff"}, token)
+
+
+@pytest.mark.parametrize("own_filter", ["", "{{ .path }}{{ .key }}", "{{ .path }}/{{ .key }}"])
+async def test_a_list_hides_what_the_group_has_hidden(server, own_filter):
+    listing = 'path "kv/%s" { capabilities = ["read", "list"] %s }\n'
+    setting = 'list_scan_response_keys_filter_path = "%s"'
+    await server.policy("ann", listing % ("*", own_filter and setting % own_filter))
+    await server.policy(
+        "staff", listing % ("", setting % "{{ .path }}{{ .key }}") + 'path "kv/staff" { capabilities = ["update"] }'
+    )
+    await server.call("delete", "sys/auth/sso")
+    token = await log_in(server, "ann")
+    with pytest.raises(PermissionDenied) if "/" in own_filter else nullcontext():  # One of two filters would be lost.
+        assert (await server.call("list", "kv/", token=token)).data["keys"] == ["denied", "own"]
+
+
+async def test_every_view_of_the_users_access_agrees(server):
+    events = 'path "kv/%s" { capabilities = ["read", "list", "subscribe"] subscribe_event_types = ["%s"] }\n'
+    await server.policy("ann", events % ("*", "*"))
+    await server.policy("staff", events % ("staff", "kv-v1/write") + 'path "kv/denied" { capabilities = ["deny"] }')
+    await server.write(f"sys/grants/entity/id/{server.ann}", grants={"kv/": "reader"})
+    await server.call("delete", "sys/auth/sso")
+    token = await log_in(server, "ann")
+    assert (await server.call("update", "sys/capabilities-self", {"paths": "kv/denied"}, token)).data["kv/denied"] == [
+        "deny"
+    ]
+    assert "kv/" in (await server.call("read", "sys/internal/ui/mounts", token=token)).data["secret"]
+    assert "kv/" in (await server.call("read", "sys/internal/ui/resultant-acl", token=token)).data["glob_paths"]
+    acl = await server.tenant.acl(await server.tenant.tokens.lookup(server.tenant.store, token))
+    assert [acl.may_subscribe("kv/staff", f"kv-v1/{kind}") for kind in ("write", "delete")] == [True, False]
+    assert (acl.is_uniform("kv/"), acl.is_uniform("kv/folder/"), acl.allow("read", "kv/denied").allowed) == (
+        False,
+        True,
+        False,
+    )
+    assert acl.deny_rules().find("kv/denied")
+    assert acl.kv_grant_sources("read", "kv/own")
+    route = server.tenant.router["kv/"].engine.routes[0]
+    assert not acl.decide_without_body("read", "kv/denied", route).allowed
+
+
 async def test_a_restriction_denies_no_more_than_it_did(server):
     await server.policy("ann", allow("*"))
-    await server.policy("staff", 'path "*" { capabilities = ["list"] pagination_limit = 1000 }')
+    await server.policy("staff", 'path "kv/*" { capabilities = ["read", "list"] pagination_limit = 1000 }')
     await server.call("delete", "sys/auth/sso")
     assert await server.readable() == ["own", "staff", "denied"]
 
