@@ -270,7 +270,10 @@ class Tenant:
             await creator_tenant.identity.enabled_profile(self.store, id_)
         profile = await self.identity.enabled_profile(self.store, token.entity_id) if token.entity_id else None
         profile = profile and profile.at_login(token.alias_metadata)
-        return await self.policies.acl(self.store, token.policies, profile, token.omitted_policies)
+        omitted: tuple[str, ...] = ()
+        if profile is not None and (by_entity := token.ancestor_policies):
+            omitted = tuple(name for id_ in (profile.id, *profile.entity.merged) for name in by_entity.get(id_, ()))
+        return await self.policies.acl(self.store, token.policies, profile, omitted)
 
     async def _committed_profile(self, namespace_id: str, entity_id: str) -> Profile | None:
         """Return an entity of any namespace. Raises PermissionDenied or NotFound if that no longer exists."""

@@ -23,9 +23,8 @@ from ..requests.privileged import root_view
 from ..requests.quota_enforcement import QuotaEnforcer
 from ..requests.request import CoreRequest
 from ..requests.routing import Routing
-from ..tokens.entry import ALIAS_METADATA, CREATOR, ORIGIN
+from ..tokens.entry import ALIAS_METADATA, ANCESTOR_POLICIES, CREATOR, ORIGIN
 from ..tokens.tokens import BATCH_PREFIX, SERVICE_PREFIX, TokenEntry, TokenStore
-from .inherited_policies import inherited_policies
 from .logins import Logins, build_auth_response, token_type
 from .token_roles import ROLES, Role, TokenRoles, matches
 
@@ -134,7 +133,8 @@ class TokenCreation(RouteGroup, TokenRoles):
         requested = _requested_limits(p, kind, sudo)
         limits, warnings = (requested, list[str]()) if role is None else _apply_role_limits(requested, role)
         policies = _resolve_policies(p, role, effective_parent, sudo)
-        extensions |= await inherited_policies(req, self.entities, entity_id, policies)
+        if ancestor_policies := _ancestor_policies(effective_parent, entity_id, policies):
+            extensions[ANCESTOR_POLICIES] = ancestor_policies
         if kind == "batch":
             if "root" in policies:
                 raise InvalidRequest("batch tokens cannot be root tokens")
@@ -249,6 +249,14 @@ def _creators(parent: TokenEntry, entity_id: str, namespace: Namespace) -> list[
     """Return ``TokenEntry.creators``, as it is stored, for a child token with this entity and namespace."""
     pairs = dict.fromkeys([(parent.entity_id, parent.namespace), *parent.creators])
     return [part for pair in pairs if pair[0] and pair != (entity_id, namespace.token_id) for part in pair]
+
+
+def _ancestor_policies(parent: TokenEntry, entity_id: str, policies: Sequence[str]) -> dict[str, Sequence[str]]:
+    """Return ``TokenEntry.ancestor_policies`` for a child token with this entity and these policies."""
+    by_entity = dict(parent.ancestor_policies)
+    if parent.entity_id and (parent.entity_id != entity_id or not set(parent.policies) <= set(policies)):
+        by_entity[parent.entity_id] = sorted({*by_entity.get(parent.entity_id, ()), *parent.policies})
+    return by_entity
 
 
 def _parse_seconds(p: CreateParams, name: str) -> int:

@@ -6,7 +6,7 @@ import base64
 import hashlib
 import os
 import string
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Any, NamedTuple
 
@@ -18,7 +18,7 @@ from ....framework.messages import NOTHING
 ACCOUNT = "account?"
 """Key in ``TokenEntry.extensions``: the user or role of a batch token's login, since it has no ``internal``."""
 ANCESTOR_POLICIES = "ancestor_policies?"
-"""Key in ``TokenEntry.extensions``: the policies of a token's ancestors with other entities, by entity ID."""
+"""Key in ``TokenEntry.extensions``: see ``TokenEntry.ancestor_policies``."""
 ALIAS_METADATA = "aliases?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.alias_metadata``. None stands for the token's own ``meta``."""
 BROWSER = "browser?"
@@ -39,8 +39,6 @@ MOUNT = "mount?"
 """Key in ``TokenEntry.extensions``: the accessor of the auth mount that issued a batch token, which outlives a move."""
 MOUNT_GENERATION = "mount_generation?"
 """Key in ``TokenEntry.extensions``: see ``mount_generations``. Absent unless the mount was disabled and restored."""
-OMITTED_POLICIES = "omitted_policies?"
-"""Key in ``TokenEntry.extensions``: see ``TokenEntry.omitted_policies``."""
 ORIGIN = "origin?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.origin``. Absent if the token is its own origin."""
 ROOT_POLICY = "root"
@@ -115,9 +113,13 @@ class TokenEntry(NamedTuple):
         return tuple(zip(value[::2], value[1::2], strict=True)) if value else ()
 
     @property
-    def omitted_policies(self) -> tuple[str, ...]:
-        """The policies of its ancestors with the same entity that a token lacks. They still restrict its grants."""
-        return tuple(self.extensions.get(OMITTED_POLICIES, ()))
+    def ancestor_policies(self) -> Mapping[str, Sequence[str]]:
+        """The policies of its ancestors, by their entity's ID. One that it lacks still restricts that entity's grants.
+
+        Those of other entities matter too, because a token role or a merge can give a descendant that entity again.
+        """
+        policies: Mapping[str, Sequence[str]] = self.extensions.get(ANCESTOR_POLICIES) or NOTHING
+        return policies
 
     def may_be_of_role(self, role: str) -> bool:
         """Return whether a login's token may be from the AppRole with this name, if one is given."""

@@ -40,7 +40,7 @@ async def with_caller_as_owner(tenant: Tenant, req: CoreRequest, webhook: Webhoo
         login=login,
         alias_id=alias_id,
         alias_metadata=caller.alias_metadata,
-        omitted_policies=caller.omitted_policies,
+        ancestor_policies=dict(caller.ancestor_policies) or None,
         login_home=first.namespace if login and has_own_policies else None,
     )
     # The token is looked up in the same transaction. A concurrent revocation therefore either rejects this request,

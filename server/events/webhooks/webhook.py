@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hmac
 from base64 import b64encode
+from collections.abc import Mapping, Sequence
 from dataclasses import field, replace
 from secrets import token_bytes
 from typing import Annotated, Final, Self
@@ -20,8 +21,8 @@ from ....framework.toolkit.stored_config import check_url
 from ....framework.wire import PASTED
 from ...access.tokens.entry import (
     ALIAS_METADATA,
+    ANCESTOR_POLICIES,
     CREATOR,
-    OMITTED_POLICIES,
     UNKNOWN_LOGIN,
     AliasMetadata,
     TokenEntry,
@@ -84,7 +85,7 @@ class Webhook(Settings):
     alias_id: str = later_field("", ignorable=True)
     login_generation: str = later_field("", ignorable=True)
     alias_metadata: AliasMetadata | None = later_field(None, ignorable=True)  # as in ``TokenEntry``
-    omitted_policies: tuple[str, ...] = later_field((), ignorable=True)  # likewise
+    ancestor_policies: Mapping[str, Sequence[str]] | None = later_field(None, ignorable=True)  # likewise
     login_home: str | None = later_field(None, ignorable=True)
 
     @property
@@ -140,7 +141,7 @@ class Webhook(Settings):
             extensions={
                 CREATOR: self.creator,
                 ALIAS_METADATA: self.alias_metadata,
-                OMITTED_POLICIES: self.omitted_policies,
+                ANCESTOR_POLICIES: self.ancestor_policies,
             },
         )
 

@@ -80,3 +80,11 @@ async def test_a_detour_through_another_identity_keeps_the_restriction(server, d
     middle = await server.token(["children"], by=await server.token(["children"], by=server.session, **detour))
     child = await server.token(["default"], by=middle, at="auth/token/create/any", entity_alias="own")
     assert await readable(server, child) == ["wifi"]
+
+
+async def test_merging_the_other_entity_into_the_user_does_not_free_its_token(server):
+    await server.call("update", "auth/token/roles/job", {"allowed_entity_aliases": "job"})
+    job = await server.token(["default"], by=server.session, at="auth/token/create/job", entity_alias="job")
+    merge = {"from_entity_ids": [(await server.lookup(job))["entity_id"]], "to_entity_id": server.mia}
+    await server.call("update", "identity/entity/merge", merge)
+    assert await readable(server, job) == ["wifi"]
