@@ -89,7 +89,8 @@ class Token(Credential):
     mount_path: str = ""  # likewise
     policies: frozenset[str] = frozenset()  # including those of the entity, when it was last looked up
     token_policies: tuple[str, ...] = ()
-    ancestors_policies: frozenset[str] = frozenset()  # of the tokens of the same entity that it descends from
+    ancestors: tuple[Token, ...] = ()  # its creator and that token's ancestors, even if it is an orphan
+    ancestors_policies: frozenset[str] = frozenset()  # of those that had its entity when it was created
     works: bool = True
 
     @property

@@ -12,7 +12,7 @@ from caveau.tests.access_model.exceptions import MayEnd
 _SESSIONS = {manual.TOKEN, manual.BATCH_TOKEN, manual.LEASE, manual.BATCH_LEASE}
 _BY_LOGIN = {*_SESSIONS, manual.WEBHOOK}
 _BY_AUTH_METHOD = {*_BY_LOGIN, manual.APPLICATION_LOGIN, manual.PASSKEY_LOGIN}
-_OF_THE_ENTITY = {manual.PASSKEY_LOGIN, manual.FUTURE_FACTOR, manual.FACTOR, manual.APPROVAL}  # and not of a login
+_OF_THE_ENTITY = {manual.PASSKEY_LOGIN, manual.FUTURE_FACTOR, manual.FACTOR}  # and not of a login
 _FOLLOWING_ALIASES = {"Revoke all sessions", "Change password", "Reset password", "Lost phone", "Offboard"}
 
 

@@ -28,3 +28,9 @@ class MayBeEasier(Enum):
     REQUIREMENT_REMOVED = "An MFA administrator has removed a requirement."
     MEMBERSHIP_REMOVED = "An administrator or the identity provider has removed the user from a group that needs MFA."
     OTHER_USER = "An MFA administrator has made the account that of another user, whose requirements then apply."
+
+
+class NotJudged(Enum):
+    """Why the model stops following a credential that was never revoked itself."""
+
+    CERTIFIED_AGAIN = "Only its CA's certificate was revoked, and an administrator has signed that key again."

@@ -57,8 +57,9 @@ def record_token(world, name, auth, *, account=None, has_mfa=False, creator=None
     token.accessor, token.batch, token.token_policies = auth["accessor"], batch, tuple(auth["token_policies"])
     token.is_login, token.account = bool(account), account or creator.account
     token.deletions, token.mount_path = token.account.deletions, token.account.mount.path
-    if creator and creator.entity == entity:
-        token.ancestors_policies = creator.ancestors_policies | {*creator.token_policies}
+    token.ancestors = (*creator.ancestors, creator) if creator else ()
+    own_ancestors = (each for each in token.ancestors if each.entity == entity)
+    token.ancestors_policies = frozenset(name for each in own_ancestors for name in each.token_policies)
     token.expires = world.client.now + auth["lease_duration"]
     token.use = lambda: world.client.send(token.secret, "read", "auth/token/lookup-self")
     return world.ledger.add(token)

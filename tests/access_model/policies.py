@@ -13,6 +13,8 @@ WRITE = ("create", "read", "update", "patch", "delete", "list")
 LEVELS = {"reader": {"read"}, "writer": {"update"}, "editor": {"read", "update"}}
 NEEDS_WRAPPING = '  min_wrapping_ttl = "1s"\n'
 """A constraint that none of the model's requests satisfies."""
+STAFF = "staff"
+"""The name of the external group, and of a folder."""
 EVENT_TYPE = "kv-v2/metadata-write"
 WATCHED_MOUNT = "watched/"
 WATCHED = tuple(f"{WATCHED_MOUNT}metadata/{name}" for name in ("account", "identity", "private"))
@@ -24,6 +26,13 @@ class Rule(NamedTuple):
     pattern: str
     capabilities: tuple[str, ...] = EVERYTHING
     constraint: str = ""
+    group: str = ""  # the ID of the group ``STAFF``, if the policy has a template in place of that name
+    is_suspended: bool = False  # whether it comes from a group that the user has lost with an auth method
+
+    @property
+    def path(self):
+        template = "{{identity.groups.ids." + self.group + ".name}}"
+        return self.pattern.replace(STAFF, template) if self.group else self.pattern
 
     @property
     def restricts(self):
@@ -71,7 +80,7 @@ FIXED = DUTIES | {
 
 def text_of(rules):
     return "".join(
-        f'path "{rule.pattern}" {{\n  capabilities = {json.dumps(rule.capabilities)}\n{rule.constraint}}}\n'
+        f'path "{rule.path}" {{\n  capabilities = {json.dumps(rule.capabilities)}\n{rule.constraint}}}\n'
         for rule in rules
     )
 
@@ -131,6 +140,17 @@ class Verdict(NamedTuple):
 
 
 def verdict(rules, path):
+    """Suspended rules allow nothing, but still restrict, deny, or allow less than the wider rule that they override."""
+    remaining = [
+        rule._replace(capabilities=tuple({"deny"} & {*rule.capabilities})) if rule.is_suspended else rule
+        for rule in rules
+        if rule.restricts or not rule.is_suspended
+    ]
+    now, before = _verdict(remaining, path), _verdict(rules, path)
+    return now._replace(allowed=now.allowed & before.allowed)
+
+
+def _verdict(rules, path):
     matching = [rule for rule in rules if _matches(rule.pattern, path)]
     best = max((rule.pattern for rule in matching), key=_priority, default=None)
     selected = [rule for rule in matching if rule.pattern == best]

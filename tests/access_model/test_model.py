@@ -83,6 +83,82 @@ def test_what_a_batch_token_has_authorized_ends_with_it(event):
     assert not replay(sequence)
 
 
+def _replay(*steps):
+    """Return the summaries of the violations. ``steps`` must all be possible."""
+    sequence = [{"by": "admin", "adversary": "desk", "adversary's tactic": "none"} | step for step in steps]
+
+    def check(choices, requests):
+        assert requests, f"impossible: {choices}"
+
+    return list(replay([{"namespace": "", "duties": [], "audited": False}, *sequence], check))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("detour", ["orphan", "job"])
+def test_a_token_that_regains_its_entity_keeps_the_rules(detour):
+    assert not _replay(
+        {"do": "deny_by_account", "account": "reader"}, {"do": "regain_entity", "by": "reader", "detour": detour}
+    )
+
+
+_SSO_LOGIN = {"do": "log_in_with_sso", "groups": "staff"}
+_RESTRICTION = {"do": "restrict_staff", "template": "none", "holder": "staff", "grantee": "reader"}
+_SUSPENSION = {"do": "disable_auth", "mount": "sso"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "rule",
+    [
+        {"kind": "read", "access by": "policy"},
+        {"kind": "constrained", "access by": "policy", "template": "name", "holder": "reader"},
+        {"kind": "constrained", "access by": "grant", "template": "name"},
+        {"kind": "deny", "access by": "grant"},
+    ],
+    ids=["narrower", "own template", "group's template", "deny"],
+)
+def test_a_move_while_a_group_is_suspended_keeps_the_rules(rule):
+    assert not _replay(
+        _SSO_LOGIN,
+        _RESTRICTION | rule,
+        {
+            "do": "attach_policy",
+            "holder": "staff",
+            "path": "secret/work/",
+            "kind": "limited",
+            "pattern": "any endpoint",
+        },
+        _SUSPENSION,
+        {"do": "move", "from": "secret/staff/", "into": "secret/work/", "as": "new", "dry run first": False},
+        {"do": "restore_auth", "mount": "sso", "at": "same path"},
+        _SSO_LOGIN,
+    )
+
+
+@pytest.mark.slow
+def test_a_suspended_parameter_constraint_does_not_block_a_grant():
+    assert not _replay(_SSO_LOGIN, _RESTRICTION | {"kind": "limited", "access by": "grant"}, _SUSPENSION)
+
+
+_RENEWAL = {"do": "renew_issuer"}
+_DELETION = {"do": "delete_issuer", "issuer": "first", "route": "one"}
+_REVOCATION = {"do": "revoke_issuer", "issuer": "latest", "route": "parent"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("trusted", "steps"),
+    [
+        ("CA", [_REVOCATION, _RENEWAL, _DELETION]),
+        ("leaf", [_REVOCATION, _DELETION]),
+        ("leaf", [_RENEWAL, _DELETION, _REVOCATION]),
+        ("leaf", [_REVOCATION, _RENEWAL]),
+    ],
+)
+def test_a_certificate_below_a_revoked_intermediate_keeps_the_rules(trusted, steps):
+    assert not _replay({"do": "issue_certificate", "trusted": trusted}, *steps)
+
+
 @pytest.mark.long
 @pytest.mark.slow
 @pytest.mark.parametrize("number", range(8))

@@ -48,9 +48,10 @@ THEMES = {
         "editor admin none move",
     ),
     "tokens": Theme(
-        "deny_by_account create_token create_token get_lease get_lease add_namespace",
+        "deny_by_account regain_entity create_token create_token get_lease get_lease add_namespace",
         """create_token create_token create_orphan renew_token get_lease revoke_lease revoke_logins revoke_token
-        deny_by_account set_clock_back set_clock_back disable_auth add_namespace lock_namespace delete_namespace""",
+        deny_by_account regain_entity set_clock_back set_clock_back disable_auth add_namespace lock_namespace
+        delete_namespace""",
         "reader",
         uses_secrets=True,
     ),
@@ -84,15 +85,15 @@ THEMES = {
         remove_workload revoke_issuer_of_code""",
     ),
     "external groups": Theme(
-        "log_in_with_sso log_in_with_sso attach_policy enforce grant",
+        "log_in_with_sso log_in_with_sso restrict_staff restrict_staff attach_policy enforce grant",
         """log_in_with_sso log_in_with_sso enforce attach_policy disable_auth disable_auth restore_auth change_members
-        merge delete_sso_alias move remount_secrets""",
-        "sso staff deny constrained always admin",
+        merge delete_sso_alias restrict_staff move move remount_secrets""",
+        "sso staff secret/staff/ read deny constrained always admin",
         uses_secrets=True,
     ),
     "certificates": Theme(
         "issue_certificate issue_certificate",
-        """issue_certificate revoke_certificate revoke_certificate revoke_issuer delete_issuer disable_pki restore_pki
-        purge_pki recreate_certificate_role""",
+        """issue_certificate revoke_certificate revoke_certificate revoke_issuer renew_issuer renew_issuer delete_issuer
+        disable_pki restore_pki purge_pki recreate_certificate_role""",
     ),
 }

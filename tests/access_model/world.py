@@ -101,7 +101,7 @@ class World:
             held = frozenset({"admin"} if name == "admin" or namespace else ())
             self.actors[name] = Token(manual.TOKEN, "token", name, Origin(), secret=auth["client_token"], policies=held)
         client.namespace = namespace
-        self._register("token")
+        self.token_mount = self._register("token")
         for name, rules in self.rules.items():
             client.root("update", f"sys/policies/acl/{name}", policy=policies.text_of(rules))
         self._add_secrets()
@@ -185,6 +185,7 @@ class World:
         root("update", "pki/root/generate/internal", common_name="CA", key_type="ec", ttl=3650 * DAY)
         root("update", "auth/token/roles/orphan", orphan=True)
         root("update", "auth/token/roles/job", allowed_entity_aliases=["job"])
+        root("update", "auth/token/roles/own", allowed_entity_aliases=["*"])
         shared = {"allowed_entity_aliases": ["team"], "allowed_policies": ["member", "watch-identity"]}
         root("update", "auth/token/roles/team", **shared)
         root("update", "identity/passkey/config", origins=[ORIGIN])
@@ -244,12 +245,18 @@ class World:
         return [rule for name in policy_names for rule in self.rules.get(name, ())]
 
     def rules_for(self, entity, policy_names):
-        """Return the rules of these policies, and the restrictions of the groups that were lost with an auth method."""
+        """Return the rules of these policies, and as suspended rules, those of groups lost with an auth method."""
         groups = self.people.suspended_groups[entity] & {*self.directory.groups.values()}
         records = [self.client.root("read", f"identity/group/id/{id_}").data for id_ in sorted(groups)]
         lost = self.rules_of(name for record in records for name in record["policies"] or ())
-        kept = [rule._replace(capabilities=tuple({"deny"} & {*rule.capabilities})) for rule in lost if rule.restricts]
-        return [*self.rules_of(policy_names), *kept]
+        rules = [*self.rules_of(policy_names), *(rule._replace(is_suspended=True) for rule in lost)]
+        # A template with a group's name applies only to members, wherever its policy is attached.
+        current = {"", *self.directory.holders_of(entity)}
+        return [
+            rule if rule.group in current else rule._replace(is_suspended=True)
+            for rule in rules
+            if rule.group in current or rule.group in groups
+        ]
 
     def lacks_factor(self, origin):
         """Return whether a login has proved no second factor, although every login of its account needs one now."""

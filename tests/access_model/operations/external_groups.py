@@ -6,6 +6,7 @@ import jwt
 from caveau.tests.access_model import events, logins
 from caveau.tests.access_model.client import DAY
 from caveau.tests.access_model.exceptions import MayBeEasier
+from caveau.tests.access_model.policies import STAFF
 from caveau.tests.access_model.world import Account
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
@@ -22,9 +23,11 @@ class _Provider:
         root("update", "auth/sso/config", jwt_validation_pubkeys=[public_key], jwt_supported_algs=["ES256"])
         role = {"role_type": "jwt", "user_claim": "sub", "groups_claim": "groups", "bound_audiences": ["caveau"]}
         root("update", "auth/sso/role/any", **role)
-        group = root("update", "identity/group", name="staff", type="external").data["id"]
+        group = root("update", "identity/group", name=STAFF, type="external").data["id"]
         root("update", "identity/group-alias", name="staff", mount_accessor=mount.accessor, canonical_id=group)
         mount.external_groups.add(group)
+        secrets = world.kv_mounts[0]
+        world.client.post(world.client.root_token, secrets.api_path(f"{STAFF}/plan"), **secrets.body())
         if entity := world.people.entity_of(world.accounts["reader"]):
             body = {"name": "ann", "mount_accessor": mount.accessor, "canonical_id": entity}
             if reply := world.client.post(world.client.root_token, "identity/entity-alias", **body):

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from caveau.tests.access_model import policies
-from caveau.tests.access_model.policies import LEVELS, Rule
+from caveau.tests.access_model.policies import LEVELS, STAFF, Rule
+from caveau.tests.access_model.step import Impossible
 
 _MAX_SECRETS = 9
 _POLICY_KINDS = {
@@ -11,6 +12,7 @@ _POLICY_KINDS = {
     "read": (policies.READ, ""),
     "write only": (("create", "update"), ""),
     "write": (policies.WRITE, ""),
+    "limited": (("create", "update"), '  denied_parameters = {\n    "unused" = []\n  }\n'),
     "constrained": (policies.WRITE, policies.NEEDS_WRAPPING),
 }
 
@@ -57,6 +59,22 @@ def attach_policy(step):
         del patterns["any mount"]  # This would make the holder an administrator of identities and MFA as well.
     rule = Rule(step.choose("pattern", patterns), capabilities, constraint)
     _attach(step, holder, f"rule-{len(step.world.rules)}", (rule,))
+
+
+def restrict_staff(step):
+    """Write a rule for the external group's secret, which overrides a member's wider rule or restricts a grant."""
+    world, mount = step.world, step.world.kv_mounts[0]
+    holders = {name: path for name, path in step.holders().items() if name in (STAFF, "reader")}
+    if len(holders) < 2:
+        raise Impossible
+    group = step.choose("template", {"none": "", "name": world.directory.groups[STAFF]})
+    capabilities, constraint = step.choose("kind", _POLICY_KINDS, ["read"])
+    rule = Rule(mount.api_path(f"{STAFF}/plan"), capabilities, constraint, group)
+    _attach(step, step.choose("holder", holders), f"rule-{len(world.rules)}", (rule,))
+    if step.choose("access by", ["policy", "grant"]) == "policy":
+        _attach(step, holders["reader"], f"rule-{len(world.rules)}", (Rule(mount.api_path("*"), policies.WRITE),))
+    else:
+        step.send("patch", f"sys/grants/{step.choose('grantee', holders)}", grants={f"{mount.path}{STAFF}/": "editor"})
 
 
 def toggle_policy(step):

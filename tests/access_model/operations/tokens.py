@@ -67,6 +67,34 @@ def create_orphan(step):
         step.world.ledger.add(orphan)
 
 
+def regain_entity(step):
+    """Create a token without the caller's entity and policies, whose child gets that entity again from a token role."""
+    world, caller = step.world, step.member()
+    alias = _token_alias(world, caller.entity)
+    path, body = step.choose("detour", {"orphan": ("auth/token/create-orphan", {}), "job": _DERIVED["job"]})
+    if not (alias and (middle := step.post(path, policies=["member"], ttl=DAY, **body).auth)):
+        return
+    creator = caller if middle["orphan"] else logins.record_token(world, "detour", middle, creator=caller)
+    if reply := world.client.post(middle["client_token"], "auth/token/create/own", entity_alias=alias, ttl=DAY):
+        token = logins.add_token(world, "regained", reply.auth, creator=creator)
+        if middle["orphan"]:  # It is independent of the caller, and belongs to no user but its entity.
+            token.origin.user = token.entity
+            _make_orphan(world.ledger, token)
+
+
+def _token_alias(world, entity):
+    """Return the name of an entity's alias for token roles, after creating it if necessary. None if that fails."""
+    for alias in world.people.aliases_of(entity):
+        if alias.mount is world.token_mount:
+            return alias.name
+    name = f"own-{len(world.people.aliases)}"
+    body = {"name": name, "mount_accessor": world.token_mount.accessor, "canonical_id": entity}
+    if not (reply := world.client.post(world.client.root_token, "identity/entity-alias", **body)):
+        return None
+    world.people.add_alias(reply.data["id"], world.token_mount, name, entity)
+    return name
+
+
 def renew_token(step):
     caller = step.member()
     if reply := step.post("auth/token/renew-self"):

@@ -34,7 +34,7 @@ class Prober:
             if token.entity and token.works:
                 holders = directory.holders_of(token.entity)
                 grants = {key: level for key, level in directory.grants.items() if key[0] in holders}
-                inputs = paths, token.policies, grants, world.rules_for(token.entity, ())
+                inputs = paths, token.policies, grants, world.rules_for(token.entity, token.policies)
                 unchanged, self._inputs[token] = self._inputs.get(token) == inputs, inputs
                 for index, secret in enumerate(directory.secrets):
                     known = unchanged and index != self._turn % len(paths) and (token, secret) in previous
@@ -67,8 +67,10 @@ def check_access(step, access):
         detail = f"{token.name} has {sorted(real)} on {mount.api_path(path)}, and not {sorted(expected)}"
         if verdict.denied and (real - by_policy) & by_grant:
             step.violate(2, "a grant beats a deny", detail)
+        elif real - expected:
+            step.violate(2, "access exceeds the policies and grants", detail)
         elif real != expected:
-            step.violate(2, "access differs from the policies and grants", detail)
+            step.violate(2, "access falls short of the policies and grants", detail)
 
 
 def check_relocation(step, before, old_access, access):
@@ -91,6 +93,25 @@ def check_relocation(step, before, old_access, access):
         )
         if step.operation == "move" and lost & (old - real) and not step.warnings:
             step.violate(1, "a move takes granted access away without a warning", detail)
+        if origin != secret and world.people.suspended_groups[token.entity]:
+            _check_move_during_suspension(step, before, token, origin, secret)
         gained = (real - old) & policies.granted(before.grants, holders, *origin)
         if step.operation == "move" and gained - _verdict(world, token, *secret).allowed and not step.warnings:
             step.violate(2, "a move frees a grant from a restriction without a warning", detail)
+
+
+def _check_move_during_suspension(step, before, token, origin, secret):
+    """Check that a user will have gained nothing through a moved grant once their suspended groups are restored."""
+    world = step.world
+    holders = [*world.directory.holders_of(token.entity), *world.people.suspended_groups[token.entity]]
+    rules = [rule._replace(is_suspended=False) for rule in world.rules_for(token.entity, token.policies)]
+
+    def access(grants, mount, path):
+        verdict = policies.verdict(rules, mount.api_path(path))
+        is_restricted = verdict.denied or verdict.constrained
+        return verdict.allowed | (set() if is_restricted else policies.granted(grants, holders, mount, path))
+
+    permitted = access(before.grants, *origin) | access(before.grants, *secret)
+    if gained := access(world.directory.grants, *secret) - permitted:
+        detail = f"{token.name} will have {sorted(gained)} on {secret[0].api_path(secret[1])}"
+        step.violate(1, "a move widens the access of a suspended group's member", detail)
