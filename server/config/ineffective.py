@@ -9,7 +9,7 @@ from dataclasses import fields
 from typing import Any, Final
 
 from ...framework.formats.jsonlimits import MAX_DEPTH
-from .acme import acme_warnings
+from .acme import acme_warnings, is_remote
 from .listener import ListenerConfig
 from .model import SHARE_OPERATIONS, ServerConfig, TelemetryConfig
 
@@ -100,7 +100,9 @@ def _value_warnings(config: ServerConfig, source: str) -> Iterator[str]:
                 "versions are insecure and not supported"
             )
         if listener.tls_disable:
-            for name in ("tls_acme_ca_directory", "tls_require_and_verify_client_cert", "tls_cert_file"):
+            # A PKI mount still has an effect: join codes name its CA, and its roles cannot certify the server's names.
+            acme_server = ("tls_acme_ca_directory",) if is_remote(listener) else ()
+            for name in (*acme_server, "tls_require_and_verify_client_cert", "tls_cert_file"):
                 if getattr(listener, name):
                     yield f"{origin}: {name} has no effect, because tls_disable is set"
         yield from (f"{origin}: {text}" for text in acme_warnings(listener))

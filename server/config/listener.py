@@ -91,7 +91,8 @@ class ListenerConfig:
     tls_acme_ca_directory: str = directive(
         TEXT, "", example='"https://acme-v02.api.letsencrypt.org/directory"', reloads=True
     )
-    """CA that issues the certificate: an ACME directory URL, or the path of a PKI mount on this server."""
+    """CA that issues the certificate: an ACME directory URL, or the path of a PKI mount on this server. With
+    `tls_disable`, the mount whose CA clients [trust for a reverse proxy](home.md#use-the-servers-own-ca-with-caddy)."""
     tls_acme_ca_root: str = directive(TEXT, "", example='"/etc/caveau/acme-ca.crt"', reloads=True)
     """PEM file with the CA certificates that verify the ACME server's TLS certificate. Defaults to the system trust
     store."""

@@ -78,6 +78,9 @@ async def reload(
         except ConfigError as error:
             _log.error("reload: the old certificates stay in use: %s", error)
         listener.set_handler(handler(listener))
+    # A PKI mount that issues a listener's certificate from now on must know that, and protect the server's names.
+    running = {listener.config.address: listener.config for listener in listeners}
+    core.config = replace(core.config, listeners=tuple(running.get(each.address, each) for each in old.listeners))
     async with core.seal.lock:  # if the server is being unsealed, wait for its devices
         await core.audit.reload(new, core.tenant)
     restart_workers()

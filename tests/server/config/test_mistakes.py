@@ -31,6 +31,11 @@ def test_a_mistake_in_a_listener_is_named(tmp_path, text, warning):
     assert warning in message
 
 
+def test_a_listener_behind_a_proxy_may_name_a_pki_mount(tmp_path):
+    config = with_listener(tmp_path, 'tls_disable = true\ntls_acme_ca_directory = "pki"')
+    assert (*config.notices, *ineffective_directives(config)) == ()
+
+
 def test_a_reload_names_the_changes_that_it_does_not_apply(tmp_path):
     running = with_listener(tmp_path, 'tls_cert_file = "a"')
     reloaded = with_listener(tmp_path, 'tls_cert_file = "b"\ntls_min_version = "tls13"')
