@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from time import perf_counter
 from typing import TYPE_CHECKING
 
@@ -20,6 +21,7 @@ from .channel import WriteGroup
 from .device import UnusableDevice
 from .devices import Devices
 from .record import Record
+from .refusals import Refusals
 
 if TYPE_CHECKING:
     from ...storage.store import Store
@@ -70,9 +72,10 @@ class Broker(Devices):
         # 0 at first, so that the first one is noticed
         self._failures = [metrics.counter(name) for name in FAILURE_METRICS]
         self._batch: RecordBatch | None = None
+        self._refusals: Refusals | None = None
         self._loop: asyncio.AbstractEventLoop
         self.on_completed = on_completed
-        """Called for each recorded request, after its response entry was passed to the devices. Must not fail."""
+        """Called for each request, after its response entry was passed to the devices or summarized. Must not fail."""
         self.closed = True  # nothing is recorded any more, so requests that require it fail
 
     async def record(
@@ -94,7 +97,7 @@ class Broker(Devices):
         except CaveauError as error:
             if request.outcome.audit is not None:  # set to None for errors that must not be recorded
                 record.error = error
-                await self.write_and_wait(record)
+                await self._write_failure(record, tenant)
             raise
         except BaseException:
             record.mark_aborted()
@@ -103,6 +106,15 @@ class Broker(Devices):
             request.outcome.audit = None  # the record may be needed for longer, and refers to the request
         await self.write_and_wait(record)
         return response
+
+    async def _write_failure(self, record: Record, tenant: Tenant) -> None:
+        if self._refusals is None and not self.closed:
+            self._refusals = Refusals(partial(self.record_without_response, tenant))
+        if self._refusals is None or not self._refusals.summarizes(record):
+            await self.write_and_wait(record)
+        elif self.on_completed is not None:
+            record.resolve_mount()
+            self.on_completed(record)
 
     async def write_and_wait(self, record: Record) -> None:
         """Queue the record's outstanding entries, and wait until at least one device has written them.
@@ -136,10 +148,8 @@ class Broker(Devices):
             self._failures[record.ended].add()
             raise
 
-    def record_forwarded(self, tenant: Tenant, request: LogicalRequest) -> None:
-        """Audit a request that is forwarded to another node. Nothing waits for the write, because that node audits it
-        too.
-        """
+    def record_without_response(self, tenant: Tenant, request: LogicalRequest) -> None:
+        """Queue only a request entry, and do not wait for it, as for a request that another node handles and audits."""
         Record(self, request, tenant.routing, tenant.clock, request.op, tenant.namespace).mark_aborted()
 
     def write_relayed(self, path: str, salt: str, entries: bytes, on_written: Callable[[str], None]) -> None:
@@ -255,6 +265,9 @@ class Broker(Devices):
 
     async def close(self) -> None:
         """Flush the pending entries and close all devices."""
+        refusals, self._refusals = self._refusals, None
+        if refusals is not None:
+            refusals.flush()
         self.closed = True
         self._flush_batch()
         devices, self.devices = self.devices, {}

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -29,7 +29,7 @@ from ...framework.formats.jsontext import dumps_lossy
 from ...framework.messages import WrapInfo
 from ...framework.recent_cache import SHORT_IDLE_SECONDS, RecentCache
 from . import jsonx
-from .hashing import Hash, Hasher, hash_values, no_hash
+from .hashing import Hash, Hasher, has_too_many_values, hash_values, no_hash
 from .options import Options
 from .record import Entries, Frame
 from .response_cache import MAX_DATA_BYTES, ResponseCache
@@ -46,6 +46,11 @@ _TIME_PREFIX: Final = b'{"time":"'
 _REQUEST_TEMPLATE: Final = b'","type":"request","auth":%b,"request":'
 _RESPONSE_TEMPLATE: Final = b'","type":"response","auth":%b,"request":'
 _FRAME_CACHE_SIZE: Final = 4096
+# Without a valid token, a client must not be able to fill the log with a few requests.
+_MAX_ANONYMOUS_TEXT_LENGTH: Final = 512
+_MAX_ANONYMOUS_TEXTS: Final = 4  # the values of a header, or the warnings
+_MAX_ANONYMOUS_DATA_BYTES: Final = 4096
+_MAX_ANONYMOUS_DATA_VALUES: Final = 64
 _SECRET_METADATA: Final = frozenset({"oauth2_access_token", "oauth2_id_token", "oauth2_refresh_token"})
 _ERROR_LABELS: Final = (
     (NotFound, ""),
@@ -265,16 +270,24 @@ class Formatter:
         if request.wrap_ttl:
             tail = b',"wrap_ttl":%d%b' % (request.wrap_ttl, tail)
         if request.data:
-            data = hash_values(
-                request.data, self._hash, frame.plain_request_keys, from_client=True, is_small=record.has_small_request
-            )
-            tail = b',"data":%b%b' % (dumps_lossy(data), tail)
+            tail = b',"data":%b%b' % (self._request_data_json(record, frame.plain_request_keys), tail)
+        path = request.path
+        if len(path) > _MAX_ANONYMOUS_TEXT_LENGTH and record.is_anonymous:
+            path = _cut(path)
         return b"".join(
             (
-                b'{"id":', dumps_lossy(request.id), frame.request_fields, dumps_lossy(request.path),
+                b'{"id":', dumps_lossy(request.id), frame.request_fields, dumps_lossy(path),
                 _client_json(request.remote_address, request.peer), tail,
             )
         )  # fmt: skip
+
+    def _request_data_json(self, record: Record, plain_keys: frozenset[str]) -> bytes:
+        data, is_limited = record.request.data, record.is_anonymous
+        if not (is_limited and has_too_many_values(data, _MAX_ANONYMOUS_DATA_VALUES)):
+            hashed = hash_values(data, self._hash, plain_keys, from_client=True, is_small=record.has_small_request)
+            if len(text := dumps_lossy(hashed)) <= _MAX_ANONYMOUS_DATA_BYTES or not is_limited:
+                return text
+        return dumps_lossy(self.hash(dumps_lossy(data).decode()))
 
     def _audited_headers(self, record: Record) -> dict[str, list[str]]:
         """Return the values of the audited request headers, hashed where that is configured."""
@@ -283,6 +296,8 @@ class Formatter:
         for name, hashed in record.headers.items():
             if name in request_headers:
                 values = request_headers.getall(name) if hasattr(request_headers, "getall") else [request_headers[name]]
+                if record.is_anonymous:
+                    values = _cut_all(values)
                 # Headers are hashed even if the device has ``log_raw``.
                 audited[name] = list(map(self.hash, values)) if hashed else values
         return audited
@@ -309,7 +324,8 @@ class Formatter:
         elif response.data is not None:
             fields.append(b'"data":' + self._response_data_json(record, frame.plain_response_keys, response))
         if response.warnings:
-            fields.append(b'"warnings":' + dumps_lossy(list(response.warnings)))
+            warnings = _cut_all(response.warnings) if record.is_anonymous else list(response.warnings)
+            fields.append(b'"warnings":' + dumps_lossy(warnings))
         return b",".join(fields)
 
     def _wrap_info_fields(self, wrap: WrapInfo) -> dict[str, Any]:
@@ -367,6 +383,14 @@ class Formatter:
         return {key: value for key, value in fields.items() if value}
 
 
+def _cut(text: str) -> str:
+    return text if len(text) <= _MAX_ANONYMOUS_TEXT_LENGTH else f"{text[:_MAX_ANONYMOUS_TEXT_LENGTH]}..."
+
+
+def _cut_all(texts: Sequence[str]) -> list[str]:
+    return [_cut(text) for text in texts[:_MAX_ANONYMOUS_TEXTS]]
+
+
 def _wrapped_login_auth(token: TokenEntry) -> Mapping[str, Any]:
     """Describe the token of a login whose response is wrapped, in wire format but without the token itself."""
     return {
@@ -417,7 +441,7 @@ def _error_json(error: CaveauError | None) -> bytes:
         return b""
     text = next(text for kind, text in _ERROR_LABELS if isinstance(error, kind))
     if isinstance(error, InvalidCredentials | LoginRefused | ServiceUnreachable) and error.reason:
-        text += f": {error.reason}"
+        text += f": {_cut(error.reason)}"
     return b',"error":' + dumps_lossy(f"1 error occurred:\n\t* {text}\n\n") if text else b""
 
 

@@ -79,7 +79,7 @@ def hash_values(
     exceeds Python's recursion limit, or there are too many values, everything is hashed as one string. With
     ``is_small``, the caller has ruled out the latter.
     """
-    if is_small or hash_fn is no_hash or not _has_too_many_values(value):
+    if is_small or hash_fn is no_hash or not has_too_many_values(value):
         try:
             return _hash_value(value, hash_fn, plain_keys, from_client and hash_fn is not no_hash)
         except RecursionError:
@@ -87,14 +87,12 @@ def hash_values(
     return hash_fn(jsontext.dumps(value).decode())
 
 
-def _has_too_many_values(value: Any) -> bool:
-    """Return whether ``value`` contains more than _MAX_HASHED_VALUES values. A million hashes would take seconds and 80
-    MB.
-    """
+def has_too_many_values(value: Any, limit: int = _MAX_HASHED_VALUES) -> bool:
+    """Return whether ``value`` contains more than ``limit`` values. A million hashes would take seconds and 80 MB."""
     queue = [value]
     for item in queue:  # grows during the loop
         if type(item) in _CONTAINER_TYPES:
-            if len(queue) + len(item) > _MAX_HASHED_VALUES + 1:
+            if len(queue) + len(item) > limit + 1:
                 return True
             queue += item.values() if type(item) is dict else item
     return False

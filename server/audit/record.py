@@ -185,6 +185,11 @@ class Record:
         return False
 
     @property
+    def is_anonymous(self) -> bool:
+        """Whether the request has no token that is known to be valid. The server's own requests need none."""
+        return (self.token is None or not self.request.token) and not self.request.from_config
+
+    @property
     def ended(self) -> bool:
         """Whether the request has a response or an error."""
         return self.response is not None or self.error is not None

@@ -384,7 +384,7 @@ class Leadership(Role):
             )
         ):
             if self._audit.devices and not (request.is_gate_check or self._server.is_public_status(request)):
-                self._audit.record_forwarded(namespaces.root, request)
+                self._audit.record_without_response(namespaces.root, request)
             return _Routing.FORWARD
         await self._switcher.wait_until_ready()
         return _Routing.STANDBY

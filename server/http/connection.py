@@ -14,6 +14,7 @@ from contextlib import suppress
 
 from multidict import CIMultiDict, CIMultiDictProxy
 
+from ...common.logs.floods import FloodSummary
 from ..access.requests.request import InFlightRequest
 from ..config import ListenerConfig
 from . import response_memory
@@ -94,7 +95,7 @@ class Connection(RequestReceiver):
         self._task = self.loop.create_task(self._serve())
         self._server.connections.add(self)
         if len(self._server.connections) > self._server.limit:
-            _log.warning("connection refused: the listener has reached its limit of %d connections", self._server.limit)
+            self._server.log_refusal()
             self.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -273,6 +274,11 @@ class Server:
         self._sweeper: asyncio.TimerHandle | None = None
         self._sweep_interval = _sweep_interval_for(config)
         self._cache_cleared_at = self.loop.time()
+        self._refusals = FloodSummary(lambda count, _: _log.warning("%d more connections were refused", count), 10)
+
+    def log_refusal(self) -> None:
+        if self._refusals.admit():
+            _log.warning("connection refused: the listener has reached its limit of %d connections", self.limit)
 
     def __call__(self, client: tuple[str, int] | None = None) -> Connection:
         """Create a connection. ``client`` is the real client's address if the peer is a proxy."""

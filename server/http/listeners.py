@@ -20,6 +20,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 
+from ...common.logs.floods import FloodSummary
 from ...framework.concurrency import tasks
 from ..access.requests.request import InFlightRequest
 from ..config import ConfigError, ListenerConfig, join_address
@@ -62,6 +63,7 @@ class Listener:
         self._accepting: asyncio.AbstractServer | asyncio.Task[None] | None = None
         self._reloads = self._reloaded = 0  # sequence numbers of the last reload started and applied
         self._pending_config: ListenerConfig | None = None  # of a reload in progress, which a later one must not undo
+        self._failed_handshakes = FloodSummary(lambda count, _: _log.info("%d more handshakes have failed", count))
         self._handshakes = tasks.Group()
         self._unix_inode = 0
         # whether the PROXY protocol is enabled
@@ -253,7 +255,7 @@ class Listener:
             if self.try_hand_off is not None and self.acme_challenge_context is None and self.try_hand_off(connection):
                 connection.close()
             elif self.connections >= server.limit:
-                _log.warning("connection refused: the listener has reached its limit of %d connections", server.limit)
+                server.log_refusal()
                 connection.close()
             else:
                 self.add_connection(connection)
@@ -298,7 +300,8 @@ class Listener:
         except (OSError, TimeoutError, EOFError) as error:  # ssl.SSLError is an OSError
             reason = "timed out" if isinstance(error, TimeoutError) else "the client has closed the connection"
             stage = "connection" if self._tls is None else "TLS handshake"
-            _log.info("%s with %s failed: %s", stage, client, str(error) or reason)
+            if self._failed_handshakes.admit():
+                _log.info("%s with %s failed: %s", stage, client, str(error) or reason)
             self.on_lost()
         finally:
             if not handed_over:

@@ -103,6 +103,7 @@ class Call:
     # The lease for what the engine created in an external system. It is revoked if the commit fails.
     external_lease: Lease | None = None
     intents: list[str] | None = None  # IDs of intents, for handlers with external effects
+    has_reached_engine: bool = False
 
     @property
     def has_external_effects(self) -> bool:

@@ -72,7 +72,7 @@ from .call import WRITES, Call, Restart, new_call
 from .completion import complete_response
 from .damage import LISTINGS, authenticate_if_intact, may_replace, replace_damaged, skip_damaged
 from .denial_hints import key_shares_hint
-from .failed_logins import log_if_login
+from .failed_logins import FailedLogins
 from .help import is_public, serve_help
 from .preconditions import check_absence
 from .references import missing_policies
@@ -101,6 +101,7 @@ class Pipeline:
         self._namespaces = namespaces
         self.clients = clients
         self._token_uses = TokenUses()
+        self._failed_logins = FailedLogins()
         metrics = namespaces.metrics
         self._token_lookup_timing = metrics.timing("token.lookup")
         self._fetch_acl_timing = metrics.timing("core.fetch_acl_and_token")
@@ -223,7 +224,7 @@ class Pipeline:
         try:
             result = await self._run(call)
         except InvalidRequest, PermissionDenied, RateLimited:
-            log_if_login(call)
+            self._failed_logins.log_if_login(call)
             raise
         if isinstance(result, Restart):
             # The token has a use limit. A use counts even if the request fails and is rolled back, so it is committed
@@ -306,17 +307,17 @@ class Pipeline:
         params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
         compare_request(call.route, call.captures, req.data, is_subrequest=call.request.parent is not None)
 
-        # 8. Audit of the request
-        if (record := call.request.outcome.audit) is not None and record.begin_handler(
-            req, decision, changes=after_commit is not None or call.changes_state(req.op)
-        ):
-            await record.write_and_wait()
-            started_at = perf_counter()  # and they exclude the audit devices
-
-        # 9. Engine
-        if call.request.only_creates:
-            await check_absence(req, call)
-        result = await self._call_engine(req, call, params, started_at)
+        # 8. Audit of the request, and 9. Engine
+        writes = after_commit is not None
+        if call.route.login and call.verifies_credentials and (username := getattr(params, call.route.login)):
+            if call.request.login_listener and call.needs_token:
+                check_own_account(req, username)
+            # The lockout comes first, so that a flood of logins that it refuses can be summarized in the logs.
+            result = await call.tenant.logins.attempt(
+                req, username, lambda *_: self._call_engine(req, call, params, decision, writes, perf_counter()), params
+            )
+        else:
+            result = await self._call_engine(req, call, params, decision, writes, started_at)
         if call.route.op == "delete" and isinstance(view, Transaction):
             await view.check_deletions()
         elif after_commit is not None and decision and not call.request.parent and wants_advice(call.request.headers):
@@ -350,21 +351,27 @@ class Pipeline:
         self._fetch_acl_timing.observe(policies_loaded_at - started_at)
         return decision, parsed
 
-    async def _call_engine(self, req: CoreRequest, call: Call, params: Params, started_at: float) -> Any:
-        """Call the route's handler and return its result. Its metric and trace span begin at ``started_at``."""
+    async def _call_engine(
+        self, req: CoreRequest, call: Call, params: Params, decision: Decision | None, writes: bool, started_at: float
+    ) -> Any:
+        """Audit the request, call the route's handler and return its result. Its metric and trace span begin at
+        ``started_at``."""
         request, mount, route = call.request, call.mount, call.route
+        if (record := request.outcome.audit) is not None and record.begin_handler(
+            req, decision, changes=writes or call.changes_state(req.op)
+        ):
+            await record.write_and_wait()
+            started_at = perf_counter()  # the engine's metrics exclude the audit devices
+        if request.only_creates:
+            await check_absence(req, call)
         timing = mount.timings.get(req.op) or self._create_route_timing(mount, req.op)
-        parent = request.parent
+        parent, call.has_reached_engine = request.parent, True
         handler = (parent and parent.handler) or route_method(mount.engine, route, route.handler)
         try:
-            if route.login and call.verifies_credentials and (username := getattr(params, route.login)):
-                if request.login_listener and call.needs_token:
-                    check_own_account(req, username)
-                return await call.tenant.logins.attempt(req, username, handler, params)  # applies user lockout
             return await handler(req, params)
         except (InvalidCredentials, LoginRefused, ServiceUnreachable) as error:
             if error.reason:
-                _log.warning("login at %s was denied: %s", request.path, error.reason)
+                _log.warning("login at %.512s was denied: %.512s", request.path, error.reason)
             raise
         finally:
             timing.observe(perf_counter() - started_at)

@@ -2,16 +2,22 @@
 
 There are three counts: for a user at one address, for an address, and for a user at all addresses. They are only in
 memory, so that a stranger causes no writes. As in ``lockout.py``, unknown names are counted like those of users.
+
+Passwords are tried in turn. For userpass, all users share one queue, so a flood occupies one core and delays a login at
+another listener by at most one hash. For a directory, each user has a queue, so that concurrent guesses cannot pass the
+limits and trigger the directory's own lockout.
 """
 
 from __future__ import annotations
 
+import asyncio
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import replace
 from ipaddress import IPv6Network
 from typing import Final, NamedTuple, TypeVar
+from weakref import WeakValueDictionary
 
 from ....common.clock import Clock
 from ....common.errors import InvalidCredentials, PermissionDenied, RateLimited
@@ -23,6 +29,7 @@ _ALL_NETWORKS: Final = "*"
 _ACCOUNT_THRESHOLD_FACTOR: Final = 10
 _ADDRESS_RULES: Final = UserLockoutConfig(lockout_threshold=20, lockout_duration=900, lockout_counter_reset=900)
 _MAX_ADDRESSES: Final = 100_000
+_MAX_QUEUED: Final = 24
 
 
 class Claimant(NamedTuple):
@@ -32,14 +39,23 @@ class Claimant(NamedTuple):
     name: str
     network: str
 
+    @property
+    def is_hashed_here(self) -> bool:
+        return self.accessor.startswith("auth_userpass_")
+
     def rules(self, mount_rules: UserLockoutConfig) -> UserLockoutConfig:
-        factor = _ACCOUNT_THRESHOLD_FACTOR if self.network == _ALL_NETWORKS else 1
+        # A directory may have its own lockout, which would also block the user at other listeners.
+        factor = _ACCOUNT_THRESHOLD_FACTOR if self.network == _ALL_NETWORKS and self.is_hashed_here else 1
         return replace(mount_rules, lockout_threshold=mount_rules.lockout_threshold * factor)
 
 
 def client_network(address: str) -> str:
     """Return what is counted as one client: an IPv4 address, or the /64 that an IPv6 client usually has to itself."""
     return str(IPv6Network((address.partition("%")[0], 64), strict=False)) if ":" in address else address
+
+
+class _Queue(asyncio.Lock):
+    length = 0  # including the holder
 
 
 class ListenerLockout:
@@ -49,6 +65,20 @@ class ListenerLockout:
         self.unknown: OrderedDict[Claimant, Failures] = OrderedDict()
         self._addresses: OrderedDict[str, Failures] = OrderedDict()
         self._in_progress = Counter[str]()
+        self._turns: WeakValueDictionary[tuple[str, ...], _Queue] = WeakValueDictionary()
+
+    @asynccontextmanager
+    async def wait_for_turn(self, claimant: Claimant, *, has_logged_in: bool) -> AsyncIterator[None]:
+        """Raises RateLimited if the queue is full, unless the user has logged in from this network before."""
+        queue = self._turns.setdefault(() if claimant.is_hashed_here else claimant[:2], _Queue())
+        if queue.length >= _MAX_QUEUED and not has_logged_in:
+            raise RateLimited("the server is busy with other logins: use a passkey, or try again in a minute")
+        queue.length += 1
+        try:
+            async with queue:
+                yield
+        finally:
+            queue.length -= 1
 
     @contextmanager
     def limit_address(self, site: LockoutSite, network: str) -> Iterator[None]:

@@ -57,14 +57,14 @@ class Lockout:
             has_logged_in = await login_networks.has_logged_in(site, claimant, self._clock.time())
             check = partial(self._listeners.check, rules=rules, has_logged_in=has_logged_in)
             check(claimant)
-            try:
-                result = await log_in()
-            except InvalidCredentials as error:
-                check(claimant)
-                if error.counts:
-                    self._listeners.record_failure(site, claimant, rules, known=error.known)
-                raise
-        check(claimant)  # concurrent guesses must not bypass the lockout, even if one is correct
+            async with self._listeners.wait_for_turn(claimant, has_logged_in=has_logged_in):
+                check(claimant)  # The guesses ahead of it in the queue may have reached a limit.
+                try:
+                    result = await log_in()
+                except InvalidCredentials as error:
+                    if error.counts:
+                        self._listeners.record_failure(site, claimant, rules, known=error.known)
+                    raise
         check(_claimant(mount, full_name(name, result), address))
         self._listeners.record_success(claimant)
         return result

@@ -98,19 +98,33 @@ async def test_a_login_neither_counts_against_its_address_nor_resets_it(server):
     await assert_blocked(server, STRANGER, error=RateLimited)
 
 
-async def test_concurrent_guesses_do_not_pass_the_limit_even_if_one_is_right(server, monkeypatch):
-    verify, is_locked = userpass._verify_password, asyncio.Event()
+async def test_concurrent_guesses_do_not_pass_the_limit_even_if_one_is_right(server):
+    guesses = [login(server, STRANGER, password=password) for password in ["wrong"] * 5 + ["right"]]
+    errors = [type(error) for error in await asyncio.gather(*guesses, return_exceptions=True)]
+    assert errors == [InvalidCredentials] * 5 + [PermissionDenied]
 
-    async def delay_the_right_one(password, stored):
-        if password == "right":
-            await is_locked.wait()
+
+async def test_a_flood_has_a_bounded_share_of_the_hashing(server, monkeypatch):
+    await login(server, PHONE)
+    verify, may_finish, hashing = userpass._verify_password, asyncio.Event(), []
+
+    async def hold_the_guesses(password, stored):
+        if password == "wrong":
+            hashing.append(password)
+            await may_finish.wait()
         return await verify(password, stored)
 
-    monkeypatch.setattr(userpass, "_verify_password", delay_the_right_one)
-    right = asyncio.create_task(assert_blocked(server, STRANGER))
-    await fail(server, STRANGER)
-    is_locked.set()
-    await right
+    monkeypatch.setattr(userpass, "_verify_password", hold_the_guesses)
+    guesses = [asyncio.create_task(login(server, f"203.0.113.{n}", f"user{n}", "wrong")) for n in range(30)]
+    await asyncio.wait(guesses, return_when=asyncio.FIRST_COMPLETED)
+    assert all(each.auth for each in await asyncio.gather(*(login(server, HOTEL, outside=False) for _ in range(30))))
+    assert len(hashing) == 1
+    from_known_address = asyncio.create_task(login(server, PHONE))
+    await login(server, HOTEL, outside=False)
+    may_finish.set()
+    errors = [type(error) for error in await asyncio.gather(*guesses, return_exceptions=True)]
+    assert (errors.count(InvalidCredentials), errors.count(RateLimited)) == (24, 6)
+    assert (await from_known_address).auth
 
 
 @pytest.mark.parametrize("name", ["ann", "nobody"])
