@@ -2,18 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
-import os
-import re
+import hashlib
 import secrets
 from collections.abc import Collection, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
 from dataclasses import field, replace
-from functools import cache
 from typing import Annotated, Any
 
-import bcrypt
-
+from ..common.formats.password_hashes import hash_problem
+from . import password_hashes
 from .sdk import (
     LOWER_NAME,
     Auth,
@@ -49,11 +45,6 @@ from .sdk import (
     vault_would_reject,
 )
 
-_BCRYPT_COST = 10
-_MAX_BCRYPT_COST = 16  # At this cost a hash takes several seconds, and each increment doubles the time.
-_BCRYPT_HASH = re.compile(r"\$2[aby]\$([0-9]{2})\$[./A-Za-z0-9]{53}")
-_MAX_PASSWORD_BYTES = 72
-_DUMMY_HASH = b"$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # Hash of an unknown password.
 _INVALID_CREDENTIALS_MESSAGE = "invalid username or password"
 _hashes_of_passwords_with_newline: set[str] = set()
 """Only a dev server fills this. Vault keeps the newline as part of such a password, and the stored hash omits it."""
@@ -69,7 +60,7 @@ class Password(Username):
 
 class NewPassword(Password):
     password_hash: Annotated[
-        str, Field("bcrypt hash of the password, to import a user from another system.", sensitive=True)
+        str, Field("bcrypt or Argon2id hash of the password, to import a user from another system.", sensitive=True)
     ] = ""
     must_change_password: Annotated[bool, Field(
         "If true, the UI prompts for a new password at the next login. Other clients are not affected. The next "
@@ -92,17 +83,19 @@ class PolicyParams(Username, TokenParams, old=("policies",)):
 
 @dataclass(frozen=True, slots=True)
 class User(StoredRole):
-    """A stored user: a bcrypt hash and token settings. ``must_change`` is ``must_change_password`` in the API.
+    """A stored user: a password hash and token settings. ``must_change`` is ``must_change_password`` in the API.
 
     ``passkey_binding`` is a random value that the user's passkeys must match (see ``server/identity/passkeys``). If it
     is missing, they no longer replace the password. ``passkey_only`` means that the password is a random
-    value that nobody knows. It grants nothing.
+    value that nobody knows. It grants nothing. ``replaced_hash`` is the digest of an imported hash that a login has
+    replaced, so that writing the same import again changes nothing.
     """
 
     hash: str = field(default="", repr=False)
     must_change: bool = later_field(False, ignorable=True)
     passkey_binding: str = later_field("", ignorable=True)
     passkey_only: bool = later_field(False, ignorable=True)
+    replaced_hash: str = later_field("", ignorable=True)
 
 
 class Userpass(Engine):
@@ -160,9 +153,11 @@ class Userpass(Engine):
         Writing the same password again is not a reset, because configuration tools do that on every run.
         """
         changed = await _with_password(user, p)
+        if _digest(changed.hash) == user.replaced_hash:
+            changed = replace(changed, hash=user.hash)
         if changed.hash == user.hash:
-            return changed
-        if user.hash and p.password and await _verify_password(p.password, user.hash.encode()):
+            return replace(changed, replaced_hash=user.replaced_hash)
+        if user.hash and p.password and await _verify_password(p.password, user.hash):
             return changed
         if self.context.system is not None:
             await self.context.system.revoke_refresh_tokens(req, p.username)
@@ -200,7 +195,12 @@ class Userpass(Engine):
     @update("login/{username}", auth=False, login="username", login_listener=True)
     async def login(self, req: Request, p: Password) -> Response:
         """Log in with a username and password."""
-        return await _login_response(req, p.username, await self._authenticate(req, p))
+        user, secret = await self._authenticate(req, p), _encode_password(_strip_newline(p.password))
+        # An imported hash may take much more time and memory than ours.
+        if password_hashes.is_argon2(user.hash) and len(secret) <= password_hashes.MAX_BCRYPT_BYTES:
+            hashed = await password_hashes.new_hash(secret)
+            self._store_user(req, p, replace(user, hash=hashed, replaced_hash=_digest(user.hash)))
+        return await _login_response(req, p.username, user)
 
     async def login_with_passkey(self, req: Request, username: str) -> Response:
         """Log in a user whose passkey the server has verified. Raises InvalidCredentials for a disallowed address."""
@@ -284,7 +284,7 @@ class Userpass(Engine):
         if not p.password:
             raise InvalidRequest("missing password")
         user = await self._get_user(req.storage, p.username)
-        if not await _verify_password(p.password, user.hash.encode() if user else _DUMMY_HASH) or user is None:
+        if not await _verify_password(p.password, user.hash if user else password_hashes.DUMMY_HASH) or user is None:
             raise InvalidCredentials(error_message, known=user is not None)
         if _has_newline(p.password) != (user.hash in _hashes_of_passwords_with_newline):
             vault_would_reject("the password differs from the one that was set in its trailing newline")
@@ -335,13 +335,12 @@ def _must_change_data(user: User) -> dict[str, Any]:
 
 async def _with_password(user: User, p: NewPassword) -> User:
     """Return the user with the hash of the new password and the requested ``must_change`` flag."""
-    return replace(user, hash=await resolve_password_hash(p), must_change=p.must_change_password, passkey_only=False)
+    hashed = await resolve_password_hash(p)
+    return replace(user, hash=hashed, must_change=p.must_change_password, passkey_only=False, replaced_hash="")
 
 
-@cache
-def _bcrypt_executor() -> ThreadPoolExecutor:
-    """Return the bcrypt thread pool, with one thread per CPU. More threads would be slower and delay other work."""
-    return ThreadPoolExecutor(os.cpu_count() or 1, "bcrypt")
+def _digest(hashed: str) -> str:
+    return hashlib.sha256(hashed.encode()).hexdigest()
 
 
 async def resolve_password_hash(p: NewPassword) -> str:
@@ -352,39 +351,25 @@ async def resolve_password_hash(p: NewPassword) -> str:
     if p.password and p.password_hash:
         raise InvalidRequest("only one of password or password_hash may be provided")
     if p.password_hash:
-        hashed = _strip_newline(p.password_hash)
-        match = _BCRYPT_HASH.fullmatch(hashed)
-        if match is None or not 4 <= int(match[1]) <= 31:
-            raise InvalidRequest("password_hash is not a valid bcrypt hash")
-        if int(match[1]) > _MAX_BCRYPT_COST:
-            raise InvalidRequest(f"password_hash has a cost over {_MAX_BCRYPT_COST}: every login would take minutes")
+        if problem := hash_problem(hashed := _strip_newline(p.password_hash)):
+            raise InvalidRequest(f"password_hash {problem}")
         return hashed
     secret = _encode_password(_strip_newline(p.password))
     if not secret:
         raise InvalidRequest("must provide either password or password_hash")
-    if len(secret) > _MAX_PASSWORD_BYTES:
-        raise InvalidRequest(f"the password has more than {_MAX_PASSWORD_BYTES} bytes, which is the limit of bcrypt")
-    new_hash = await asyncio.get_running_loop().run_in_executor(
-        _bcrypt_executor(), lambda: bcrypt.hashpw(secret, bcrypt.gensalt(_BCRYPT_COST))
-    )
+    if len(secret) > (limit := password_hashes.MAX_BCRYPT_BYTES):
+        raise InvalidRequest(f"the password has more than {limit} bytes, which is the limit of bcrypt")
+    new_hash = await password_hashes.new_hash(secret)
     if is_compared_with_vault() and _has_newline(p.password):
-        _hashes_of_passwords_with_newline.add(new_hash.decode())
-    return new_hash.decode()
+        _hashes_of_passwords_with_newline.add(new_hash)
+    return new_hash
 
 
-async def _verify_password(password: str, hashed: bytes) -> bool:
-    """Return whether ``password`` matches a bcrypt hash, which covers only its first 72 bytes.
-
-    The password is tried with and without its trailing newline, since a hash from another system or an earlier version
-    may include it.
-    """
-    candidates = [
-        _encode_password(candidate)[:_MAX_PASSWORD_BYTES]
-        for candidate in dict.fromkeys((_strip_newline(password), password))
-    ]
-    return await asyncio.get_running_loop().run_in_executor(
-        _bcrypt_executor(), lambda: any(bcrypt.checkpw(candidate, hashed) for candidate in candidates)
-    )
+async def _verify_password(password: str, hashed: str) -> bool:
+    """Try a password with and without its trailing newline, since a hash from another system or an earlier version may
+    include it."""
+    candidates = dict.fromkeys((_strip_newline(password), password))
+    return await password_hashes.verify([_encode_password(candidate) for candidate in candidates], hashed)
 
 
 def _has_newline(password: str) -> bool:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from contextlib import suppress
 from typing import Any
-from urllib.parse import urlsplit
+from urllib.parse import quote, urlsplit
 
 from ..common.text import printable
 from . import terminal
@@ -12,6 +12,7 @@ from .client import Client, ClientError
 from .errors import CommandError
 from .invocation import Invocation
 
+INVITATION_PAGE = "/ui/#/invitation/"
 EXIT_INCOMPLETE = 3
 
 
@@ -67,6 +68,12 @@ def link_base(run: Invocation) -> str:
     own = run.client.settings.address
     urls = [str(url) for url in (f"{own.text}{own.prefix}", server.get("api_addr")) if url]
     return str(server.get("address") or min(urls, key=is_local)).rstrip("/")
+
+
+def invitation_link(run: Invocation, user: dict[str, Any]) -> str:
+    """Return the link for the invitation in the response about a new user or a password reset."""
+    fragment = f"{user['invitation']['token']}/{quote(user['namespace'])}".rstrip("/")
+    return f"{link_base(run)}{INVITATION_PAGE}{fragment}"
 
 
 def is_local(url: str) -> bool:

@@ -5,18 +5,24 @@ from __future__ import annotations
 import sys
 from contextlib import suppress
 from typing import Any
-from urllib.parse import quote, unquote
+from urllib.parse import unquote
 
 from ...common.text import printable
 from .. import mfa_prompt, terminal
 from ..client import APIError, ClientError
-from ..command import ONE, Arity, Command, Group
+from ..command import ONE, Arity, Command, Group, Lazy
 from ..errors import CommandError
 from ..flags import Flag
-from ..identity_output import EXIT_INCOMPLETE, client_without_wrapping, extract_data, is_local, link_base, print_removal
+from ..identity_output import (
+    EXIT_INCOMPLETE,
+    INVITATION_PAGE,
+    client_without_wrapping,
+    extract_data,
+    invitation_link,
+    is_local,
+    print_removal,
+)
 from ..invocation import Invocation
-
-_INVITATION_PAGE = "/ui/#/invitation/"
 
 
 def add(run: Invocation) -> int:
@@ -47,7 +53,7 @@ def reset_password(run: Invocation) -> int:
 def accept(run: Invocation) -> int:
     """Accept an invitation link: prompt for a new password, set it, and print the login command."""
     link = sys.stdin.readline().strip() if run.args[0] == "-" else run.args[0]
-    token, _, namespace = link.rpartition(_INVITATION_PAGE)[2].partition("/")
+    token, _, namespace = link.rpartition(INVITATION_PAGE)[2].partition("/")
     client = client_without_wrapping(run).with_settings(
         token="", namespace=unquote(namespace) or run.client.settings.namespace
     )
@@ -242,8 +248,7 @@ def _read_new_password(run: Invocation, label: str) -> str:
 def _print_user_result(run: Invocation, user: dict[str, Any], success_message: str) -> int:
     """Print the result of adding a user or resetting a password, with the link to the invitation if there is one."""
     if invitation := user["invitation"]:
-        fragment = f"{invitation['token']}/{quote(user['namespace'])}".rstrip("/")
-        invitation["link"] = f"{link_base(run)}{_INVITATION_PAGE}{fragment}"
+        invitation["link"] = invitation_link(run, user)
         if run.is_table and is_local(invitation["link"]):
             terminal.warn("The link works only on this machine. For other devices, set sys/config/address.")
     if not run.is_table:
@@ -312,6 +317,7 @@ USER = Group(
             summary="Change your password",
             flags=(Flag("keep-sessions", "bool", "Keep your other sessions and your passkeys."),),
         ),
+        Lazy("import", "Import users from Authelia", ".commands.user_import:IMPORT", in_client_file=False),
         Command(
             "lost-phone",
             lost_phone,

@@ -78,7 +78,7 @@ async def test_a_wrong_password_and_an_unknown_user_look_alike(server, name):
 
 
 def test_a_guess_costs_as_much_as_with_vault():
-    assert quick_passwords.REAL == (10, b"$2b$10$")
+    assert quick_passwords.REAL == (10, "$2b$10$")
 
 
 @pytest.mark.advisory("HCSEC-2025-15", "CVE-2025-6011", "CVE-2025-54999")

@@ -5,8 +5,8 @@ Otherwise the 60 ms per login would dominate the run time of many tests.
 
 from __future__ import annotations
 
-from caveau.auth import userpass
+from caveau.auth import password_hashes
 
-REAL = userpass._BCRYPT_COST, userpass._DUMMY_HASH[:7]
-userpass._BCRYPT_COST = 5
-userpass._DUMMY_HASH = b"$2b$05$" + userpass._DUMMY_HASH[7:]
+REAL = password_hashes.BCRYPT_COST, password_hashes.DUMMY_HASH[:7]
+password_hashes.BCRYPT_COST = 5
+password_hashes.DUMMY_HASH = "$2b$05$" + password_hashes.DUMMY_HASH[7:]

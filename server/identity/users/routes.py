@@ -52,6 +52,10 @@ class NewUserParams(LoginParams):
     email: Annotated[str, Field(
         "Email address, which no other entity may have. Stored as email in the entity's metadata."
     )] = ""  # fmt: skip
+    password_hash: Annotated[
+        str, Field("bcrypt or Argon2id hash of the user's password in another system.", sensitive=True)
+    ] = ""
+    disabled: Annotated[bool, Field("If true, the entity is disabled, and the user gets no invitation.")] = False
     policies: Annotated[tuple[str, ...], Field("Policies of the entity.", names_policy="acl")] = ()
     group_ids: Annotated[tuple[str, ...], Field("IDs of the groups that the entity joins.")] = ()
     grants: Annotated[dict[str, Any], Field("KV grants of the entity, as in sys/grants.")] = field(default_factory=dict)
@@ -86,6 +90,8 @@ class UserRoutes(RouteGroup):
             raise InvalidRequest(
                 "name must have 1 to 128 letters, digits, dots or hyphens, and begin and end with a letter or digit"
             )
+        if p.password and p.password_hash:
+            raise InvalidRequest("only one of password or password_hash may be provided")
         if len(p.group_ids) > _MAX_GROUPS:
             raise InvalidRequest(f"group_ids must not have more than {_MAX_GROUPS} entries")
         mount = _choose_mount([mount for mount in self.router if mount.entry.type == "userpass"], p.mount)
@@ -98,7 +104,7 @@ class UserRoutes(RouteGroup):
             raise InvalidRequest(f"an entity named {p.name} already exists")
 
         policies = [*p.policies, await _own_account_policy(subrequests, mount)]
-        fields: dict[str, Any] = {"name": p.name, "policies": policies}
+        fields: dict[str, Any] = {"name": p.name, "policies": policies} | ({"disabled": True} if p.disabled else {})
         profile = {"name": p.full_name.strip(), "email": p.email.strip()}
         if metadata := {key: value for key, value in profile.items() if value}:  # a policy may deny this parameter
             fields["metadata"] = metadata
@@ -122,7 +128,10 @@ class UserRoutes(RouteGroup):
             members = [*(group["member_entity_ids"] or ()), entity_id]
             await subrequests.send("update", path, {"member_entity_ids": members})
         await self.self_service.provision(req)  # so that an administrator can also generate a TOTP key for the user
-        return await self._set_password(req, entity_id, mount, username, p.password, assigns_passkey=True)
+        chosen = p.password or (random_id() if p.disabled else "")
+        return await self._set_password(
+            req, entity_id, mount, username, chosen, assigns_passkey=True, hashed=p.password_hash
+        )
 
     @update("entity/id/{id}/reset-password", revokes=True, not_in_vault=True)
     async def reset_password(self, req: CoreRequest, p: ResetParams) -> Response:
@@ -209,16 +218,24 @@ class UserRoutes(RouteGroup):
         return fields, [*warnings, *steps]
 
     async def _set_password(
-        self, req: CoreRequest, entity_id: str, mount: Mount, username: str, chosen: str, *, assigns_passkey: bool
+        self,
+        req: CoreRequest,
+        entity_id: str,
+        mount: Mount,
+        username: str,
+        chosen: str,
+        *,
+        assigns_passkey: bool,
+        hashed: str = "",
     ) -> dict[str, Any]:
-        """Write the userpass user with the ``chosen`` password, or with a random one and an invitation. Returns the
-        response data.
+        """Write the userpass user with the ``hashed`` or ``chosen`` password, or with a random one and an invitation.
+        Returns the response data.
         """
         password = chosen or random_id()
-        data = {"password": password, "must_change_password": bool(chosen)}
+        data = {"password_hash": hashed} if hashed else {"password": password, "must_change_password": bool(chosen)}
         await Subrequests(req).send("update", f"{mount.point}users/{username}", data)
         invitation = None
-        if not chosen:
+        if not (chosen or hashed):
             invitation = await self.invitations.invite(
                 req, entity_id, mount, username, password, assigns_passkey=assigns_passkey
             )

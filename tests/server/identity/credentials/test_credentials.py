@@ -8,7 +8,6 @@ from functools import partial
 
 import jwt
 import pytest
-from caveau.auth import userpass
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.framework.totp import Totp
 from caveau.server.access.requests.request import CoreRequest
@@ -326,7 +325,7 @@ def new_server():
 
 @pytest.fixture
 async def server(monkeypatch, new_server):
-    monkeypatch.setattr(userpass, "_BCRYPT_COST", 4)
+    monkeypatch.setattr("caveau.auth.password_hashes.BCRYPT_COST", 4)
     monkeypatch.setattr(credentials, "_BATCH_SIZE", 1)
     server = await new_server.prepare()
     await server.policy("all", allow("*") + EVENTS)

@@ -8,7 +8,6 @@ from dataclasses import replace
 
 import jwt
 import pytest
-from caveau.auth import userpass
 from caveau.common.errors import InvalidRequest, PermissionDenied
 from caveau.server.access.tokens import mount_generations
 from caveau.server.repair.lost_tokens import revoke_lost_token
@@ -70,7 +69,7 @@ class Home(PasskeyServer):
 
 @pytest.fixture
 async def server(monkeypatch):
-    monkeypatch.setattr(userpass, "_BCRYPT_COST", 4)
+    monkeypatch.setattr("caveau.auth.password_hashes.BCRYPT_COST", 4)
     server = await Home(keep_deleted_for=3600).prepare()
     await server.policy("all", allow("*"))
     for path, data in {
