@@ -240,6 +240,10 @@ class Intent:
     time: float = 0.0  # when it was recorded, in seconds since the epoch
 
 
+PROFILE_OPTION = "use_provider_profile"
+"""The option of an auth mount that, if it is "true", gives new entities the name and address from their first login."""
+
+
 @record_class(slots=True)
 class Auth:
     """The result of a login, from which the core creates a token. Times are in seconds; 0 means the default."""
@@ -265,6 +269,9 @@ class Auth:
     issue_time: float = 0  # set for a renewal: when the token was created, in seconds since the epoch
     # If an earlier request has verified the user: when. Revoking the user's sessions since then denies the login.
     verified_time: float = 0
+    # The user's name at the provider, and an address that it vouches for. See ``PROFILE_OPTION``.
+    profile_name: str = ""
+    profile_email: str = ""
 
 
 @record_class(slots=True)

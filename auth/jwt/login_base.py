@@ -87,6 +87,11 @@ class LoginBase(Roles):
             req.remote_address, display_name=user, meta={**meta, **oauth2_meta, "role": name}, alias_name=user,
             alias_meta={**meta, "role": name}, internal={"role": name},
         )  # fmt: skip
+        username, email = payload.get("preferred_username"), payload.get("email")
+        auth.profile_name = username if isinstance(username, str) else "" if role.user_claim == "sub" else user
+        # Amazon Cognito sends the boolean as a string.
+        if isinstance(email, str) and str(payload.get("email_verified")).lower() == "true":
+            auth.profile_email = email
         if role.token_policies_template_claims:
             auth = dataclasses.replace(
                 auth, policies=[claims.render_template(policy, payload) for policy in auth.policies]

@@ -52,6 +52,7 @@ class User:
 
     alias: str
     groups: Sequence[str]
+    email: str = ""
 
 
 class Directory(DirectoryConnection):
@@ -63,20 +64,20 @@ class Directory(DirectoryConnection):
         self.dereferencing = _DEREFERENCING[config.dereference_aliases]
         self.page_size = max(config.max_page_size, 0)
 
-    def log_in(self, username: str, password: str) -> User:
+    def log_in(self, username: str, password: str, *, with_email: bool = False) -> User:
         """Authenticate a user and look up their groups, trying the next server if one is busy or silent.
 
         Raises CredentialsRejected if the username or password is wrong.
         """
         while True:
             try:
-                return self._log_in(username, password)
+                return self._log_in(username, password, with_email)
             except Busy:
                 if not self.remaining_urls:
                     raise
                 self.settings = replace(self._config, url=",".join(self.remaining_urls))
 
-    def _log_in(self, username: str, password: str) -> User:
+    def _log_in(self, username: str, password: str, with_email: bool) -> User:
         """Verify the password by binding as the user, and return the user's entity alias and groups. Raises
         CredentialsRejected if the user is unknown or the password is wrong.
         """
@@ -99,8 +100,15 @@ class Directory(DirectoryConnection):
             if not self._config.uses_user_search:
                 dn, alias = self._resolve_bound_user(username, name)
                 self._check_user_filter(username, dn)
+            email = self._read_email(dn) if with_email and dn else ""
             self._bind_for_groups()
-            return User(alias, self._search_groups(username, dn))
+            return User(alias, self._search_groups(username, dn), email)
+
+    def _read_email(self, dn: str) -> str:
+        with suppress(Rejected):  # Users may not be allowed to read their own entry.
+            for _, attributes in self.search(dn, MATCH_ALL_FILTER, ["mail"], ldap3.BASE):
+                return next(iter(attributes.get("mail", ())), b"").decode("utf-8", "replace")
+        return ""
 
     def replace_password(self, new: str) -> None:
         """Change the password of the bind account, ``binddn``. Raises PasswordChangeRejected if the directory rejects

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 from ...common.errors import InvalidCredentials, InvalidRequest, PermissionDenied, ServiceFailed
 from ...framework import Auth, Context, Field, Params, Request, Response, update
 from ...framework.clients.ldap.threads import DirectoryThreads
+from ...framework.messages import PROFILE_OPTION
 from ...framework.storage import ReadView
 from ...framework.vault_types import line_end_problem
 from ...framework.wire import LINE, name_wire
@@ -58,6 +59,7 @@ class LoginRoutes(Members):
             alias_meta={"name": name},
             internal={"username": p.username, "password": p.password},
         )
+        auth.profile_name, auth.profile_email = name, user.email
         return Response(data={}, auth=replace(auth, policies=[*auth.policies, *policies], group_aliases=groups))
 
     async def renew_login(self, req: Request, auth: Auth) -> Auth:
@@ -95,8 +97,9 @@ class LoginRoutes(Members):
             raise InvalidCredentials(_BIND_FAILED_MESSAGE, known=False)
         from .directory import CredentialsRejected
 
+        with_email = self.context.options.get(PROFILE_OPTION) == "true"
         try:
-            return await self.run_ldap(config, lambda directory: directory.log_in(username, password))
+            return await self.run_ldap(config, lambda each: each.log_in(username, password, with_email=with_email))
         except CredentialsRejected as error:
             raise InvalidCredentials(_BIND_FAILED_MESSAGE, known=error.known) from None
 

@@ -7,7 +7,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from ...common.errors import PermissionDenied
-from ...framework import Auth, Response
+from ...framework import Auth, Response, View
+from ...framework.messages import PROFILE_OPTION
 from ...storage.store import Store
 from ..access.logins.logins import Logins
 from ..access.requests.privileged import root_view
@@ -17,8 +18,10 @@ from .alias_case import check_case
 from .mfa.enforcer import MfaEnforcer
 
 if TYPE_CHECKING:
+    from ..mounts.mounts import MountEntry
     from .credentials.session_revocations import SessionRevocations
     from .mfa.login import LoginMfa
+    from .store.records import Profile
     from .store.store import IdentityStore
 
 
@@ -46,9 +49,7 @@ class EntityLogins:
         if auth.alias_name:
             if warnings := await check_case(self._identity, view, req.mount.entry, auth):
                 response.warnings = [*response.warnings, *warnings]
-            profile = await self._identity.login(
-                view, req.mount.entry, auth.alias_name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom
-            )
+            profile = await self._find_or_create_user(view, req.mount.entry, auth)
             since, revocations = auth.verified_time, self._session_revocations
             if since and (
                 await revocations.has_revoked_since(view, profile.entity, since)
@@ -62,3 +63,15 @@ class EntityLogins:
             request = req.logical_request
             has_mfa = request.parent is not None and request.parent.passkey_verified
             await self._logins.issue_token(req, response, auth, profile, role, request.path, has_mfa=has_mfa)
+
+    async def _find_or_create_user(self, view: View, mount: MountEntry, auth: Auth) -> Profile:
+        identity, name = self._identity, auth.alias_name
+        uses_profile = (mount.options or {}).get(PROFILE_OPTION) == "true"
+        gets_profile = uses_profile and await identity.profile_by_alias(view, mount, name) is None
+        profile = await identity.login(view, mount, name, auth.alias_meta, auth.group_aliases, auth.new_alias_custom)
+        if not gets_profile:
+            return profile
+        from .provider_profile import apply_profile  # few servers use it
+
+        await apply_profile(identity, self._logins.routing.router, view, profile.entity, auth)
+        return await identity.enabled_profile(view, profile.id)

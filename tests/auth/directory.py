@@ -128,6 +128,7 @@ cn: Ann Lee
 sn: Lee
 userPassword: correct-horse
 userPrincipalName: ann@house.example
+mail: ann@example.com
 sAMAccountName: alee
 tokenGroups: S-everyone
 

@@ -619,3 +619,23 @@ async def test_read_and_list_responses(server):
     data = (await server.call("read", MOUNT + "config")).data
     assert READER_PASSWORD not in json.dumps(data)
     assert (data["userattr"], data["max_page_size"]) == ("samaccountname", -1)  # as stored in Terraform's state
+
+
+@pytest.mark.parametrize("is_on", [False, True])
+async def test_a_new_user_can_get_their_name_and_address_from_the_directory(server, is_on):
+    await server.call("update", "sys/auth/ldap/tune", {"options": {"use_provider_profile": str(is_on).lower()}})
+    entity = (await server.call("read", f"identity/entity/id/{(await login(server, 'Ann'))['entity_id']}")).data
+    assert (entity["name"] == "ann", entity["metadata"] == {"email": "ann@example.com"}) == (is_on, is_on)
+
+
+async def test_guesses_from_the_internet_reach_the_directory_only_up_to_the_mounts_threshold(server):
+    await server.call("update", "sys/auth/ldap/tune", {"user_lockout_config": {"lockout_threshold": 3}})
+    guesses = [
+        server.call(
+            "update", MOUNT + "login/ann", {"password": "wrong"}, "", remote_address=address, login_listener=True
+        )
+        for address in (f"203.0.113.{host}" for host in range(10))
+    ]
+    errors = await asyncio.gather(*guesses, return_exceptions=True)
+    assert [isinstance(error, PermissionDenied) for error in errors] == [False] * 3 + [True] * 7
+    assert await login(server)
