@@ -22,6 +22,7 @@ ROOT = Group(
             "..agent.command:AGENT",
             in_client_file=False,
         ),
+        Lazy("app", "Manage applications that users log in to", ".commands.app:APP"),
         Lazy("apply", "Apply a declarative configuration to a server", ".commands.apply:APPLY", in_client_file=False),
         Lazy("audit", "Manage audit devices", ".commands.audit:AUDIT"),
         Lazy("auth", "Manage auth methods", ".commands.mounts:AUTH"),

@@ -85,7 +85,10 @@ class AddressChange(NamedTuple):
                 tasks.append(
                     f"Check the applications, machines, passkey origins and PKI URLs in {', '.join(namespaces)}."
                 )
-            if applications := client.list_keys("identity/oidc/client"):
+            clients = ((client.list("identity/oidc/client") or {}).get("data") or {}).get("key_info") or {}
+            if protected := [name for name, settings in clients.items() if settings.get("protected_address")]:
+                tasks.append(f"Users log in again to {', '.join(protected)}. Check the proxy for {old}.")
+            if applications := [name for name in clients if name not in protected]:
                 tasks.append(f"Replace {old} with {new} in these applications: {', '.join(applications)}.")
             tasks.append(f"Update any agents, ACME clients, SOPS files and SSO redirect URIs that use {old}.")
             tasks.append("Certificates that were already issued keep their CRL URL until they are renewed.")
