@@ -18,11 +18,13 @@ from load import MANY_CONNECTIONS, READ, Load, prepare, run
 from servers import CAVEAU, Server
 
 TARGET = 2.0
-FORWARDED = {"X-Forwarded-Host": "app.example", "X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/"}
+APPLICATIONS = 100
+GATE = "/gate/app/@app.example"
+FORWARDED = {"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/"}
 
 
 def check_load(server: Server) -> Load:
-    """Log a member of a group in to a protected application, and return the load that checks this login."""
+    """Log a member of a group in to a wildcard among many applications, and return the load that checks this login."""
     client = server.client
     client.sys.enable_auth_method("userpass")
     client.write_data("sys/config/address", data={"address": "https://caveau.example"})
@@ -30,22 +32,26 @@ def check_load(server: Server) -> Load:
     auth = client.auth.userpass.login("ann", "secret", use_token=False)["auth"]
     group = client.secrets.identity.create_or_update_group("family", member_entity_ids=[auth["entity_id"]])
     client.write_data("identity/oidc/assignment/family", data={"group_ids": [group["data"]["id"]]})
-    settings = {"protected_address": "https://app.example", "assignments": "family"}
-    client.write_data("identity/oidc/client/app", data=settings)
+    settings = {"assignments": "family", "login_ttl": "1h"}
+    for number in range(APPLICATIONS - 1):
+        client.write_data(
+            f"identity/oidc/client/app{number}", data=settings | {"protected_address": f"https://app{number}.example"}
+        )
+    client.write_data("identity/oidc/client/app", data=settings | {"protected_address": "https://*.example"})
 
     def send(path: str, headers: dict[str, str], body: dict[str, str] | None = None) -> requests.Response:
         method, url = "POST" if body else "GET", server.address + path
         return requests.request(method, url, headers=headers, json=body, allow_redirects=False, timeout=60)
 
-    start = send("/gate/app", FORWARDED | {"Accept": "text/html"})
+    start = send(GATE, FORWARDED | {"Accept": "text/html"})
     verifier = start.headers["Set-Cookie"].partition(";")[0]
     query = dict(parse_qsl(urlsplit(start.headers["Location"]).query))
     code = send("/v1/identity/oidc/provider/default/authorize", {"X-Vault-Token": auth["client_token"]}, query).json()
     callback = {"X-Forwarded-Uri": f"/.caveau/callback?code={code['code']}", "Cookie": verifier}
-    login = send("/gate/app", FORWARDED | callback).headers["Set-Cookie"].partition(";")[0]
+    login = send(GATE, FORWARDED | callback).headers["Set-Cookie"].partition(";")[0]
     # Without an Accept header, an invalid login gets 401, which fails the run.
     headers = FORWARDED | {"Cookie": f"{verifier}; {login}"}
-    return Load("check", "GET", "/gate/app", keys=0, headers=tuple(map(": ".join, headers.items())))
+    return Load("check", "GET", GATE, keys=0, headers=tuple(map(": ".join, headers.items())))
 
 
 def measure(server: Server, rounds: int, seconds: int) -> list[float]:

@@ -219,7 +219,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
     "shared_email": ProblemKind(
         "Several users have the same email address",
         "An application that finds its accounts by that address may take them for one person. Give each user an "
-        "address of their own, or remove it. If its first user is gone, remove it and set it again.",
+        "address of their own, or remove it. If its first user is gone, remove it from all first.",
         ends_with_role=True,
     ),
     "mount": ProblemKind(

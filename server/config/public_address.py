@@ -11,7 +11,7 @@ from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest
 from ...common.records import record_class
-from ...framework.stored_record import StoredRecord
+from ...framework.stored_record import StoredRecord, later_field
 
 ADDRESS_KEY: Final = "core/address"
 UI_PATH: Final = "/ui/"
@@ -28,6 +28,7 @@ class PublicAddress(StoredRecord):
     url: str = ""
     other_names: tuple[str, ...] = ()
     metadata: Mapping[str, str] = field(default_factory=dict)
+    host_changes: int = later_field(0, ignorable=True)  # so that returning to a former host revives no login
 
     @property
     def names(self) -> tuple[str, ...]:

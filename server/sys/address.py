@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from functools import partial
 from typing import Annotated, Any, Final
+from urllib.parse import urlsplit
 
 from ...common.errors import InvalidRequest, NotFound
 from ...framework import Field, NoParams, Params, Response, delete, read, update
@@ -84,7 +85,8 @@ class AddressRoutes(RouteGroup):
         names = dict.fromkeys(map(str.lower, p.other_names if "other_names" in p.given else old.names))
         names.pop(PublicAddress(url).names[0], None)
         metadata = dict(p.metadata) if "metadata" in p.given else old.metadata
-        address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata)
+        has_new_host = urlsplit(url).hostname != urlsplit(old.url or self.api_addr()).hostname
+        address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata, old.host_changes + has_new_host)
         if len(address.dump()) > _MAX_RECORD_BYTES:
             raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
         await self.forbid_machine_names(set(address.names).difference(old.names))

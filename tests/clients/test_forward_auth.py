@@ -31,7 +31,7 @@ pytestmark = pytest.mark.slow
 PROXIES = ["caddy", "nginx", pytest.param("traefik", marks=pytest.mark.long)]
 TITLES = {"caddy": "Caddy", "nginx": "nginx", "traefik": "Traefik"}
 IDENTITY = ("user", "name", "email", "groups")
-FORGED = {f"Remote{separator}{name}": "forged" for separator in "-_." for name in IDENTITY}
+FORGED = {f"Remote{separator}{name}": "forged" for separator in "-_.~!" for name in IDENTITY}
 PAGE = {"Accept": "text/html"}
 PASSWORD = "a long enough password"
 _numbers = itertools.count()
@@ -46,7 +46,8 @@ class Echo(BaseHTTPRequestHandler):
         for name in self.headers.get("Connection", "").split(","):  # as a further proxy would
             del self.headers[name.strip()]
         identity = sorted([name.lower(), value] for name, value in self.headers.items() if name.lower()[:6] == "remote")
-        received = {"echo": self.path, "identity": [pair for pair in identity if pair[1]]}
+        identity = [pair for pair in identity if pair[1] and pair[0] != "remote-admitted"]
+        received = {"echo": self.path, "identity": identity}
         body = json.dumps(received | ({"upgrade": True} if is_upgrade else {})).encode()
         self.send_response(200)
         self.send_header("Content-Type", "text/plain")
@@ -86,6 +87,7 @@ class Site:
     proxy: str
     address: str
     snippet: str
+    probe: str = "/"
 
     def request(self, path, headers=PAGE, method="GET", body=None):
         """Send a path exactly as it is. Return the status, and what the application has received, or None."""
@@ -99,17 +101,16 @@ class Site:
             text = response.read()
         return response.status, json.loads(text) if text.startswith(b'{"echo"') else None
 
+    def is_ready(self):
+        with contextlib.suppress(OSError):  # Caddy may still be issuing its certificate.
+            return self.request(self.probe)[0] != 404  # Traefik loads its routers after it has begun to listen.
+
     @contextlib.contextmanager
     def running(self, home):
         url = urlsplit(self.address)
         pair = home.ca.issue(url.hostname, hosts=(url.hostname,))
-
-        def is_ready():
-            with contextlib.suppress(OSError):  # Caddy may still be issuing its certificate.
-                return self.request("/")[0] != 404  # Traefik loads its routers after it has begun to listen.
-
         with https_proxy(self.proxy, url.port, self.snippet, pair.cert, pair.key) as log:
-            until(is_ready, problem=log.read_text)
+            until(self.is_ready, problem=log.read_text)
             yield self
 
 
@@ -154,16 +155,16 @@ def site(request, home, chromium, accessible):
     page.click("Add application")
     page.choose(TITLES[proxy])
     page.fill("Upstream", home.upstream)
-    page.fill("Direct URL of Caveau", home.api.server.address)
+    page.fill("URL of Caveau", home.api.server.address)
     page.fill("Public paths", "/public, /feed.xml")
+    page.click("Save")
+    until(lambda: "/public" in snippet_text(page))
     page.click("Update the configuration")
     page.wait_for_text(home.upstream)
     if proxy == "caddy":
         accessible()
     assert not page.warnings
-    with Site(proxy, address, page.run("return document.querySelector('.snippet pre').textContent")).running(
-        home
-    ) as up:
+    with Site(proxy, address, snippet_text(page)).running(home) as up:
         yield up
 
 
@@ -173,6 +174,10 @@ def page(chromium, home):
         chromium.delete_cookies()
         forget_session(chromium, home)
         yield chromium
+
+
+def snippet_text(page):
+    return page.run("return document.querySelector('.snippet pre')?.textContent ?? ''")
 
 
 def forget_session(page, home):
@@ -301,6 +306,20 @@ def test_a_user_revokes_the_login_among_their_sessions(page, home, site):
     page.wait_for_text(f"at {urlsplit(site.address).netloc}")
     page.click("Revoke session")
     until(lambda: site.request("/", headers) == (302, None))
+
+
+@pytest.mark.parametrize("site", ["caddy"], indirect=True)
+def test_a_user_without_a_second_factor_is_told_what_the_application_needs(page, home, site):
+    name, _ = home.add_user()
+    home.api.write("identity/oidc/client/caddy", {"require_mfa": True})
+    try:
+        page.open(site.address)
+        enter_password(page, name)
+        page.wait_for_text("This application requires two-factor authentication or a passkey.")
+        page.click("Open my account")
+        page.wait_for_text("Current token")
+    finally:
+        home.api.write("identity/oidc/client/caddy", {"require_mfa": False})
 
 
 def test_the_snippet_follows_a_change_of_the_address(chromium, home):

@@ -178,8 +178,8 @@ class CelRoutes(CelEngine, IssuanceBase):
         )
         if self.context.system and self.system.signs_listener():
             # The signed certificate is checked, because a program can also give its names as a raw extension.
-            names = _server_names(x509.load_der_x509_certificate(issued.der))
-            if name := name_policy.impersonating_name(names, await self.system.listener_names()):
+            hosts = _server_names(x509.load_der_x509_certificate(issued.der))
+            if name := name_policy.impersonating_name(hosts, await self.system.listener_names()):
                 raise InvalidRequest(
                     f"a certificate for {name} could impersonate this server, so it needs a role that lists that name, "
                     "and not a CEL role"

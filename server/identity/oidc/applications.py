@@ -10,6 +10,7 @@ from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from .clients import AssignmentRoutes
 from .icons import icon_field
+from .protected_addresses import is_wildcard
 from .records import Client
 
 # Users follow these URLs as links, so other schemes, such as javascript:, and embedded credentials must not match.
@@ -49,7 +50,7 @@ class ApplicationRoutes(AssignmentRoutes):
             | await icon_field(req.storage, name, client)
             async for name, client in self.oidc.clients.items(req.storage)
             if client.authorization_code
-            and client.login_redirect_uris
+            and client.has_redirect
             and (url := _home_url(client))
             and await self.oidc.is_assigned(req.storage, client, identity)
             and (key := await self.oidc.keys.get(req.storage, client.key))
@@ -62,7 +63,7 @@ class ApplicationRoutes(AssignmentRoutes):
 def _home_url(client: Client) -> str:
     """Return the URL at which users open an application, or "" if it is not a website."""
     if client.protected_address:
-        return f"{client.protected_address}/"
+        return "" if is_wildcard(client.protected_address) else f"{client.protected_address}/"
     for uri in client.post_logout_redirect_uris:  # The web UI stores the address here, with its sub-path.
         if uri.endswith("/") and _ORIGIN.match(uri):
             return uri

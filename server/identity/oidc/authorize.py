@@ -15,9 +15,7 @@ import re
 from dataclasses import replace
 
 from ....common.errors import LoginRefused
-from ....common.formats.redirect_uris import is_allowed_redirect
 from ....framework import Response, read, update
-from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import MFA, TokenEntry, random_id
 from ..store.browsers import CODE_PREFIX_PATTERN, code_prefix
@@ -34,11 +32,13 @@ from .parameters import (
     parse_claims,
 )
 from .providers import ProviderRoutes
-from .records import Client, Code, Provider
+from .records import GATE_PROVIDER, Client, Code, Provider
 from .scopes import OPENID, allowed_scopes
 
 _CODE_TTL_SECONDS = 300
 _CODE_LENGTH = 32
+_HOST_OF_ORIGIN = re.compile(r"https?://(\[.*\]|[^:]*)")
+_UNMET_REQUIREMENTS = "unmet_authentication_requirements"  # The UI shows its description, and does not redirect.
 _CHALLENGE_PATTERN = re.compile(r"[A-Za-z0-9\-._~]{43,128}")  # RFC 7636 section 4.2
 
 
@@ -70,7 +70,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if client.protected_address:
             browser_id, headers = await self.tokens.claim_browser(req)
             raw_code = code_prefix(browser_id) + raw_code
-            code = replace(code, browser_id=browser_id, login_host=self.login_host(req, provider))
+            login_host = self.login_host(req, provider)
+            code = replace(code, browser_id=browser_id, login_host=login_host, host_changes=self.host_changes())
         self.store_code(req, raw_code, code)
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True, headers=headers)
 
@@ -104,7 +105,7 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
     async def _validate_request(self, req: CoreRequest, p: AuthorizeParams) -> tuple[Provider, Client]:
         """Check what does not depend on the user, and return the provider and the client. Raises OAuthError."""
         # Checked first, because the user must not be redirected to an unverified client.
-        client = await self._validate_client(req.storage, p)
+        client = await self._validate_client(req, p)
         for name in UNSUPPORTED_PARAMETERS:
             if getattr(p, name):
                 raise OAuthError(f"{name}_not_supported", f"{name} parameter is not supported")
@@ -141,8 +142,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             if client.protected_address:
                 raise _GateDenial("access_denied", f"the user is not assigned to {client.protected_address}")
             raise OAuthError("access_denied", "identity entity not authorized by client assignment")
-        if client.protected_address and not req.caller.is_direct_login:  # the cookie would outlast the token
-            raise _GateDenial("access_denied", f"{client.protected_address} needs a service token from a login")
+        if client.protected_address:
+            self._check_gate_login(req, p, provider, client, login)
         if await self.tokens.needs_mfa(req, without_mfa := self.tokens.mount_without_mfa(login), identity):
             raise OAuthError("login_required", "a second factor has become required since this login: log in again")
         self._check_challenge(client, p)
@@ -165,16 +166,42 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
             is_delegated=not req.caller.is_direct_login,
         )
 
-    async def _validate_client(self, view: ReadView, p: AuthorizeParams) -> Client:
+    def _check_gate_login(
+        self, req: CoreRequest, p: AuthorizeParams, provider: Provider, client: Client, login: TokenEntry
+    ) -> None:
+        """Raise OAuthError unless the caller's login is of the kind that a protected application requires."""
+        # The browser's ID would become a cookie of that other host, where no logout looks for it.
+        page_host = _HOST_OF_ORIGIN.match(req.logical_request.headers.get("Origin", ""))
+        if page_host and page_host[1].strip("[]") != self.login_host(req, provider):
+            raise _GateDenial(_UNMET_REQUIREMENTS, "Caveau has another address now. Open the application again")
+        if not req.caller.is_direct_login:  # the cookie would outlast the token
+            raise _GateDenial(
+                _UNMET_REQUIREMENTS,
+                "this application needs a service token from a login, and not a batch, child or orphan token",
+            )
+        if client.login_ttl and self.clock.time() >= int(login.creation_time) + client.login_ttl:
+            raise OAuthError("login_required", "this login is older than the application's login_ttl")
+        if client.require_mfa and MFA not in login.extensions:
+            # The user may have added a factor since this login. Asking more than once would never end for one without.
+            if not self.tokens.is_login_after_challenge(req, _request_identity(p), p.login_challenge, login):
+                raise OAuthError("login_required", "this application requires a login with a second factor")
+            raise _GateDenial(
+                _UNMET_REQUIREMENTS,
+                "this application requires two-factor authentication or a passkey. Set up one of them in your account, "
+                "and then open the application again",
+            )
+
+    async def _validate_client(self, req: CoreRequest, p: AuthorizeParams) -> Client:
         """Return the requesting client. Raises OAuthError if the client ID or redirect URI is invalid."""
         if not p.client_id:
             raise OAuthError("invalid_client_id", "client_id parameter is required")
-        client = await self.client_by_id(view, p.client_id)
+        client = await self.client_by_id(req.storage, p.client_id)
         if client is None:
             raise OAuthError("invalid_client_id", "client with client_id not found")
         if not p.redirect_uri:
             raise OAuthError("invalid_request", "redirect_uri parameter is required")
-        if not is_allowed_redirect(p.redirect_uri, client.login_redirect_uris):
+        gate_provider = client.protected_address and await self.oidc.providers.get(req.storage, GATE_PROVIDER)
+        if not client.allows_redirect(p.redirect_uri, self.login_host(req, gate_provider) if gate_provider else ""):
             raise OAuthError("invalid_redirect_uri", "redirect_uri is not allowed for the client")
         return client
 

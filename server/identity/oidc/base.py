@@ -61,6 +61,7 @@ class OidcEngine(RouteGroup):
     rotations: Schedule
     code_deletions: Schedule
     public_url: Callable[[], str]
+    host_changes: Callable[[], int]
     api_addr: Callable[[], str]
 
     def __post_init__(self) -> None:

@@ -20,10 +20,11 @@ from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
 from ...access.requests.subrequests import Subrequests
 from ...access.tokens.entry import random_id
-from ...config.public_address import parse_url
+from . import protected_clients
 from .base import Name, OidcEngine, check_unused, requested_changes
 from .icons import icon_field, set_icon
 from .keys import KeyRoutes
+from .missing_factors import warn_of_users_without_factor
 from .records import ANY, GATE_PROVIDER, Assignment, Client
 
 _CLIENT_ID_PREFIX = "oidc/client-id/"
@@ -73,14 +74,15 @@ class ClientRoutes(KeyRoutes):
         client = replace(old or Client(), **updates)
         if old is not None and bool(old.protected_address) != bool(client.protected_address):
             raise InvalidRequest("protected_address cannot be added or removed: delete the client, and create it again")
-        if client.protected_address:
-            client = _protected_client(client)
-            if old is None or old.protected_address != client.protected_address:
-                await self._check_host_is_free(req, p.name, client)
-                # The host of a former address still gets its cookies. They must never work again, at any address.
-                client = replace(client, instance=random_id())
-                if old is not None and icon is None:  # The icon is stored with the instance.
-                    icon = (await icon_field(req.storage, p.name, old)).get("icon")
+        client = protected_clients.validate(client)
+        has_new_address = client.protected_address != (old.protected_address if old else "")
+        if has_new_address:
+            await self._check_host_is_free(req, p.name, client)
+        # The host of a former address still gets its cookies. They must never work again, at any address.
+        if has_new_address or (old and client.require_mfa and not old.require_mfa):
+            client = replace(client, instance=random_id())
+            if old is not None and icon is None:  # The icon is stored with the instance.
+                icon = (await icon_field(req.storage, p.name, old)).get("icon")
         if client.client_type not in (CONFIDENTIAL, PUBLIC):
             raise InvalidRequest(f'invalid client_type "{client.client_type[:32]}"')
         if client.client_credentials and client.client_type == PUBLIC:
@@ -107,12 +109,21 @@ class ClientRoutes(KeyRoutes):
             self.add_client(req.storage, p.name, client)
         else:
             self.oidc.clients.put(req.storage, p.name, client)
+        if has_new_address:
+            await protected_clients.update_wildcards(req.storage, self.oidc.clients)
         if icon is not None:
             try:
                 set_icon(req.storage, p.name, client, icon)
             except InvalidRequest as error:
                 ignored.append(f"{error}, and was ignored")
         warnings = list(_client_warnings(client))
+        removed_paths = sorted(set(old.public_paths if old else ()).difference(client.public_paths))
+        if closed := [path for path in removed_paths if not path.endswith("*")]:
+            ignored.append(
+                f"The proxy keeps these paths public until you replace its configuration: {', '.join(closed)}"
+            )
+        if client.require_mfa and p.given & {"require_mfa", "assignments"}:
+            warnings += await warn_of_users_without_factor(self, req, client)
         if client.redirect_uris and not {ANY, client.client_id} & set(key.allowed_client_ids):
             warnings.append(f'Logins will fail until the client ID is in allowed_client_ids of the key "{client.key}".')
         return Response(warnings=[*ignored, *map(Advice, warnings[:_MAX_WARNINGS])]) if warnings or ignored else None
@@ -168,6 +179,8 @@ class ClientRoutes(KeyRoutes):
             self.remove_key_reference(req.storage, client.key, "clients", p.name)
             self.oidc.clients.delete(req.storage, p.name)
             set_icon(req.storage, p.name, client, "")
+            if client.protected_address:
+                await protected_clients.update_wildcards(req.storage, self.oidc.clients)
 
     @list_("oidc/client")
     async def list_oidc_clients(self, req: CoreRequest, p: NoParams) -> dict[str, Any]:
@@ -184,28 +197,11 @@ class ClientRoutes(KeyRoutes):
         return (name or b"").decode()
 
 
-def _protected_client(client: Client) -> Client:
-    """Validate the client of a protected application, and return it with its address as a browser spells it."""
-    address = client.protected_address.strip().lower().removesuffix("/").removesuffix(":443")
-    try:
-        url = urlsplit(parse_url(address))
-    except InvalidRequest:
-        url = urlsplit("")
-    if url.scheme != "https" or url.path:
-        raise InvalidRequest("protected_address must be an HTTPS URL without a path, such as https://app.example.com")
-    if client.redirect_uris or client.client_credentials or client.refresh_token_ttl:
-        raise InvalidRequest(
-            "a client with a protected_address gets no tokens, so it cannot have redirect_uris, client_credentials "
-            "or refresh_token_ttl"
-        )
-    return replace(client, protected_address=url.geturl())
-
-
 def _client_warnings(client: Client) -> Iterator[str]:
     """Yield the reasons why logins to this client are likely to fail."""
-    if client.authorization_code and client.login_redirect_uris and not client.assignments:
+    if client.authorization_code and client.has_redirect and not client.assignments:
         yield "No user can log in, because assignments is empty. To allow all users, set assignments=allow_all."
-    if client.assignments and not client.login_redirect_uris and not client.client_credentials:
+    if client.assignments and not client.has_redirect and not client.client_credentials:
         yield "No user can log in, because redirect_uris is empty."
     if any("#" in uri for uri in client.redirect_uris):
         yield "redirect_uris: OAuth does not allow a fragment (#) in a redirect URI."

@@ -11,6 +11,7 @@ from typing import Annotated, Any, Self
 
 import orjson
 
+from ....common.formats.redirect_uris import is_allowed_redirect
 from ....common.records import record_class
 from ....framework import Field
 from ....framework.settings import Settings
@@ -21,11 +22,13 @@ from ....framework.vault_types import no_problem
 from ....framework.wire import SECONDS
 from ..store.records import Profile
 from ..store.refresh_grants import RefreshGrant
+from .protected_addresses import CALLBACK_PATH, host_of, is_wildcard, origin_at
 from .signing import KeyPair
 
 DAY = 86400
 ANY = "*"
 GATE_PROVIDER = "default"  # through which users log in to protected applications
+GATE_LOGIN_SECONDS = 30 * DAY
 
 
 @record_class(frozen=True, slots=True)
@@ -127,10 +130,24 @@ class Client(Settings):
         ),
     ] = False
     protected_address: Annotated[str, Field(
-        "For an application without a login of its own: its address, as https://HOST. A reverse proxy then checks each "
-        "request at /gate/NAME, and the client gets no tokens. It cannot be added or removed later.",
+        "For an application without a login of its own: its address, as https://HOST or https://*.DOMAIN. A reverse "
+        "proxy then checks each request at /gate/NAME, and the client gets no tokens. It cannot be added or removed "
+        "later.",
     )] = later_field("")  # fmt: skip
+    require_mfa: Annotated[bool, Field(
+        "For a protected application: if true, a login needs a second factor or a passkey. Turning it on ends the "
+        "existing logins.", vault_check=no_problem,
+    )] = later_field(False)  # fmt: skip
+    login_ttl: Annotated[int, Field(
+        "For a protected application: how long after logging in to Caveau a user must do so again. With 0, a login to "
+        "the application lasts 30 days.", SECONDS, vault_check=no_problem,
+    )] = later_field(0)  # fmt: skip
+    excluded_hosts: tuple[str, ...] = later_field(())  # the hosts of other applications under a wildcard address
     # A node can safely ignore the following fields, because it then issues and reveals less.
+    public_paths: Annotated[tuple[str, ...], Field(
+        "For a protected application: paths that need no login. Each is exact, such as /health, or a prefix, such as "
+        "/api/*.",
+    )] = later_field((), ignorable=True)  # fmt: skip
     standard_scopes: Annotated[
         bool, Field("If true, the client can request the built-in scopes profile, email and groups.")
     ] = later_field(False, ignorable=True)
@@ -150,7 +167,7 @@ class Client(Settings):
         "than 64 characters is ignored with a warning.",
     )] = later_field("", ignorable=True)  # fmt: skip
     # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
-    # A protected application gets a new one with each new address.
+    # A protected application gets a new one with each new address, and when it begins to require MFA.
     instance: str = later_field("", ignorable=True)
 
     @property
@@ -161,20 +178,31 @@ class Client(Settings):
         )
 
     @property
-    def gate_callback(self) -> str:
-        return f"{self.protected_address}/.caveau/callback"
+    def has_redirect(self) -> bool:
+        return bool(self.protected_address or self.redirect_uris)
 
-    @property
-    def login_redirect_uris(self) -> tuple[str, ...]:
-        return (self.gate_callback,) if self.protected_address else self.redirect_uris
+    def gate_origin(self, host: str, login_host: str) -> str:
+        """Return this protected application's origin at a visitor's host, or "" if the host is not one of its own."""
+        origin = origin_at(self.protected_address, host)
+        if is_wildcard(self.protected_address) and host_of(origin) in (login_host, *self.excluded_hosts):
+            return ""
+        return origin
+
+    def allows_redirect(self, uri: str, login_host: str) -> bool:
+        if not self.protected_address:
+            return is_allowed_redirect(uri, self.redirect_uris)
+        origin = self.gate_origin(uri.removeprefix("https://").partition("/")[0], login_host)
+        return bool(origin) and uri == origin + CALLBACK_PATH
 
     def has_gate_login(self, grant: RefreshGrant) -> bool:
         """Return whether a grant is a login to this protected application, since it got its current address."""
         return self.is_same(grant.client_id, grant.client_instance)
 
     def wire(self) -> dict[str, Any]:
-        """Omit two settings unless they are set, so that they do not change the responses for other clients."""
-        optional = ("display_name", "protected_address")
+        """Omit some settings unless they are set, so that they do not change the responses for other clients."""
+        optional = ["display_name"]
+        if not self.protected_address:
+            optional += "protected_address", "public_paths", "require_mfa", "login_ttl"
         return {name: value for name, value in Settings.wire(self).items() if value or name not in optional}
 
     def is_same(self, client_id: str, instance: str) -> bool:
@@ -222,6 +250,7 @@ class Code(Settings):
     has_mfa: bool = later_field(False, ignorable=True)  # as in ``RefreshGrant``
     browser_id: str = later_field("")  # for a protected application; see ``store/browsers.py``
     login_host: str = later_field("", ignorable=True)  # as in ``RefreshGrant``
+    host_changes: int = later_field(0, ignorable=True)  # likewise
 
 
 class OidcCollections:

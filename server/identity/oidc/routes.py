@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from .applications import ApplicationRoutes
-from .gate import GateRoutes
+from .gate.routes import GateRoutes
+from .gate.snippet_routes import ProxySnippetRoutes
 from .logout import LogoutRoutes
-from .proxy_snippets import ProxySnippetRoutes
 from .roles import RoleRoutes
 
 

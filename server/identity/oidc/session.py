@@ -14,6 +14,7 @@ from ....common.clock import Clock
 from ....common.errors import NeedsLeader, PermissionDenied
 from ....framework.accounts import IssuedInternal, StoresAccounts
 from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.toolkit.intact_reads import IntactView
 from ....storage.prefix import PrefixView
 from ...access.policy import ACL, Decision
 from ...access.requests.privileged import root_view
@@ -71,6 +72,11 @@ class ProviderTokens:
         """Return whether a login through the result of ``mount_without_mfa`` would need a second factor now."""
         entry = next((mount.entry for mount in self._router if mount.entry.accessor == accessor), None)
         return bool(accessor) and await self._mfa.is_mandatory(req.namespace, entry, profile)
+
+    async def has_factor(self, req: CoreRequest, entity_id: str) -> bool:
+        """Return whether a user has an authenticator app or a passkey."""
+        identity, view = self._identity, IntactView(root_view(req))
+        return bool(await identity.mfa.held_by(view, entity_id) or await identity.passkeys.of(view, entity_id))
 
     async def alias_and_account(
         self, req: CoreRequest, code: Code, profile: Profile

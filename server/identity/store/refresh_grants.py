@@ -2,7 +2,7 @@
 
 A grant stands for one login of a user to an application, and for all refresh tokens that descend from that login.
 Grants are stored with the entities and not with the OIDC provider, because they are revoked with entities and sessions.
-A grant with a ``protected_address`` stands for a cookie instead of refresh tokens: see ``oidc/gate.py``.
+A grant with a ``protected_address`` stands for a cookie instead of refresh tokens: see ``oidc/gate/``.
 
     identity/refresh-grant/<entity>/<name>    a RefreshGrant
     identity/refresh-session/<token key>      id of the entity that has grants from this session
@@ -28,6 +28,7 @@ from ...access.tokens.entry import AliasMetadata, TokenEntry
 from ...mounts.layout import token_namespace_prefix
 
 MAX_GRANTS_PER_ENTITY: Final = 100
+MAX_GATE_LOGINS_PER_ENTITY: Final = 400  # A wildcard address needs one for each host and browser.
 SESSIONS_FOLDER: Final = "identity/refresh-session/"
 _CACHE_SIZE: Final = 1000
 
@@ -56,6 +57,7 @@ class RefreshGrant(StoredRecord):
     protected_address: str = later_field("", ignorable=True)
     browser_id: str = later_field("", ignorable=True)  # see ``browsers.py``
     login_host: str = later_field("", ignorable=True)  # the server's host, which has the cookie with that ID
+    host_changes: int = later_field(0, ignorable=True)  # as in ``PublicAddress``
     browser: str = later_field("", ignorable=True)  # as in ``TokenEntry``
 
 
@@ -95,7 +97,8 @@ class RefreshGrants:
         }
         unexpired = [other for other in grants if grants[other].expire_time > now]
         unexpired.sort(key=lambda other: grants[other].rotation_time, reverse=True)
-        for other in grants.keys() - unexpired[: MAX_GRANTS_PER_ENTITY - 1]:
+        limit = MAX_GATE_LOGINS_PER_ENTITY if grant.protected_address else MAX_GRANTS_PER_ENTITY
+        for other in grants.keys() - unexpired[: limit - 1]:
             self.delete(view, entity_id, other)
         self.put(view, entity_id, name, grant)
         view.put(_session_key(grant.session), entity_id.encode())

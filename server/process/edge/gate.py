@@ -2,13 +2,18 @@
 
 The proxy admits the visitor after any 2xx response, and passes on the visitor's headers and often their query. So the
 path is outside ``/v1/``, where ``?help=1``, a CORS preflight, ``X-Vault-Namespace`` or ``X-Vault-Index`` would let the
-visitor choose the response. The decision is made in ``identity/oidc/gate.py``.
+visitor choose the response. The decision is made in ``identity/oidc/gate/routes.py``.
+
+The generated configurations append ``/@HOST``, because a second proxy would overwrite ``X-Forwarded-Host``, or only
+``/@`` if they cannot. That also shows that the proxy removes a visitor's identity headers, which a public path needs.
+It is part of the path, because that is all that a visitor cannot influence.
 """
 
 from __future__ import annotations
 
 import re
 from typing import Final
+from urllib.parse import unquote
 
 from ....common.errors import NotFound, Unavailable
 from ....framework import Response
@@ -18,7 +23,9 @@ from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse
 
 PREFIX: Final = "/gate/"
-_PATH: Final = re.compile(r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)", re.ASCII)
+_PATH: Final = re.compile(
+    r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)(?:/@(?:[\w.:\[\]-]|%5[BD])*)?", re.ASCII
+)
 _WRITING_PATHS: Final = "/.caveau/callback", "/.caveau/logout"
 _HEADERS: Final = (
     "accept",
@@ -44,12 +51,19 @@ def select_headers(request: HttpRequest) -> dict[str, str]:
     """Return the only headers that the rest of the server gets to see."""
     headers = {name: request.headers.get(name, "") for name in _HEADERS}
     headers["cookie"] = "; ".join(request.headers.getall("Cookie", ()))
+    _, marker, host = request.raw_path.partition("?")[0].partition("/@")
+    headers["replaces-identity"] = marker
+    if host:
+        host = unquote(host)
+        headers["x-forwarded-host"] = (
+            f"[{host}]" if host.count(":") > 1 and host[0] != "[" else host
+        )  # as Caddy sends IPv6
     return headers
 
 
 def check_decision(response: Response) -> None:
-    """Raise Unavailable unless a response admits a named user, redirects to or from the login, or is an error."""
-    admits = response.status == 200 and response.headers.get("Remote-User")
+    """Raise Unavailable unless a response admits the visitor, redirects to or from the login, or is an error."""
+    admits = response.status == 200 and "Remote-User" in response.headers
     if not (admits or response.status == 302 or response.status >= 400):
         # A standby that cannot forward responds with 307, which the proxy would pass on to the visitor.
         raise Unavailable("this node cannot decide: the proxy must send its checks to the active node")

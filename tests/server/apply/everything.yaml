@@ -165,5 +165,7 @@ identity/oidc/client/grafana:
   assignments: people
   display_name: Charts
   icon: iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAAAAAA6fptVAAAACklEQVR4nGNgAAAAAgABSK+kcQAAAABJRU5ErkJggg==
-identity/oidc/client/prometheus: {protected_address: 'https://prometheus.example.com', assignments: people}
+identity/oidc/client/prometheus:
+  {protected_address: 'https://prometheus.example.com', assignments: people, public_paths: [/api/*], require_mfa: true, login_ttl: 12h}
+identity/oidc/client/lan: {protected_address: 'https://*.example.com', assignments: people}
 identity/oidc/provider/home: {allowed_client_ids: ["${identity/oidc/client/grafana.client_id}"], scopes_supported: email}

@@ -32,7 +32,10 @@ export function parseAddress(text: string, example: string): string {
 
 /** Like `parseAddress`, for an application that a reverse proxy protects. */
 export function parseProtectedAddress(text: string, example: string): string {
-  const address = parseAddress(text, example);
+  // A URL cannot have a wildcard, so another label stands in for it.
+  const isWildcard = text.includes("://*.");
+  const parsed = parseAddress(text.replace("://*.", "://any."), example);
+  const address = isWildcard ? parsed.replace("://any.", "://*.") : parsed;
   if (!/^https:\/\/[^/]+$/.test(address))
     throw new Error(`The application needs HTTPS and a host name of its own, without a path, such as ${example}.`);
   return address;

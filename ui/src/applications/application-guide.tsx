@@ -17,6 +17,7 @@ import { type Audience, type Client, clientPath, createApplication, type NewAppl
 import { Instructions } from "./instructions";
 import { MissingClaims } from "./missing-claims";
 import { NO_LOGIN, OTHER, type Preset, PRESETS, redirectUris } from "./presets";
+import { ProtectionForm } from "./protection-form";
 
 const STEPS = [
   ["Application", "Choose the application, and enter its address."],
@@ -96,7 +97,11 @@ function ApplicationForm({ onDone }: { onDone: (application: NewApplication) => 
       <Field
         label="Address"
         name="address"
-        hint="The URL at which users open the application."
+        hint={
+          preset === NO_LOGIN
+            ? "The URL at which users open the application. To protect many hosts, enter one such as https://*.home.lan."
+            : "The URL at which users open the application."
+        }
         placeholder={preset.exampleAddress}
         required
       />
@@ -128,6 +133,7 @@ function LastStep({ name, audience }: { name: string; audience: Audience }): JSX
         {(client) => (
           <>
             <MissingClaims client={client} audience={audience} />
+            {client.protected_address ? <ProtectionForm name={name} client={client} onSaved={query.reload} /> : null}
             <Instructions name={name} client={client} />
           </>
         )}

@@ -34,6 +34,7 @@ import {
 } from "./clients-api";
 import { Instructions } from "./instructions";
 import { MissingClaims } from "./missing-claims";
+import { ProtectionForm } from "./protection-form";
 
 /** Lists the applications that log in through this server. */
 export function ApplicationsPage(): JSX.Element {
@@ -117,6 +118,9 @@ export function ApplicationPage({ path: name }: { path: string }): JSX.Element {
               )}
             </Card>
             {audience === undefined ? null : <MissingClaims client={client} audience={audience} />}
+            {client.protected_address && may(path, "update") ? (
+              <ProtectionForm name={name} client={client} onSaved={query.reload} />
+            ) : null}
             <Instructions name={name} client={client} />
             {may(path, "delete") ? (
               <ConfirmButton

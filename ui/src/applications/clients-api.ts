@@ -20,6 +20,10 @@ export interface Client extends ClientUris {
   icon?: string;
   assignments: string[];
   standard_scopes: boolean;
+  /** Only a protected application has these three. */
+  public_paths?: string[];
+  require_mfa?: boolean;
+  login_ttl?: number;
 }
 
 export interface Discovery {

@@ -35,7 +35,7 @@ export function Instructions({ name, client }: { name: string; client: Client })
             <>
               <IssuerNotice issuer={discovery.issuer} onChanged={query.reload} />
               {address ? (
-                <ProxySnippets name={name} address={address} />
+                <ProxySnippets name={name} address={address} publicPaths={String(client.public_paths)} />
               ) : (
                 <Configuration client={client} discovery={discovery} />
               )}

@@ -15,7 +15,7 @@ const PROXIES = {
   traefik: {
     title: "Traefik",
     label: "Traefik configuration",
-    note: "Save this as a .yml file in the directory of Traefik's file provider. Remove any other router for this host.",
+    note: "Save this as a .yml file in the directory of Traefik's file provider. It needs Traefik 3.6. Remove any other router for this host.",
   },
   nginx: {
     title: "nginx",
@@ -27,7 +27,9 @@ type Proxy = keyof typeof PROXIES;
 const CA_PATH = `/etc/ssl/${CA_FILE}`;
 
 /** Shows the configuration with which a reverse proxy protects the application of the client `name`. */
-export function ProxySnippets({ name, address }: { name: string; address: string }): JSX.Element {
+export function ProxySnippets(props: { name: string; address: string; publicPaths: string }): JSX.Element {
+  const { name, address, publicPaths } = props;
+  const isWildcard = address.includes("*");
   const [proxy, setProxy] = useState<Proxy>("caddy");
   const [settings, setSettings] = useState("");
   const query = useQuery(async () => {
@@ -36,8 +38,8 @@ export function ProxySnippets({ name, address }: { name: string; address: string
     if (serverCa) parameters.set("ca_file", CA_PATH);
     const snippets = await get<Record<Proxy | "server_address", string>>(`${clientPath(name)}/proxy?${parameters}`);
     return { snippets, caCertificate: snippets.server_address.startsWith("https:") ? serverCa : "" };
-    // eslint-disable-next-line react-hooks/exhaustive-deps -- The server puts the address into the snippets.
-  }, [name, address, settings]);
+    // eslint-disable-next-line react-hooks/exhaustive-deps -- The server puts these settings into the snippets.
+  }, [name, address, publicPaths, settings]);
   const update = (fields: FormData): void => {
     const entries = [...fields].map(([key, value]) => [key, String(value).trim()]);
     setSettings(String(new URLSearchParams(entries.filter(([, value]) => value))));
@@ -51,22 +53,19 @@ export function ProxySnippets({ name, address }: { name: string; address: string
         onValueChange={(chosen) => setProxy(chosen as Proxy)}
       />
       <Form action={async (fields) => update(fields)} submitLabel="Update the configuration" secondary>
+        {isWildcard ? null : (
+          <Field
+            label="Upstream"
+            name="upstream"
+            hint="The URL at which the proxy reaches the application. Nobody else must be able to reach it."
+            placeholder="http://127.0.0.1:8080"
+          />
+        )}
         <Field
-          label="Upstream"
-          name="upstream"
-          hint="The URL at which the proxy reaches the application. Nobody else must be able to reach it."
-          placeholder="http://127.0.0.1:8080"
-        />
-        <Field
-          label="Direct URL of Caveau"
+          label="URL of Caveau"
           name="server_address"
-          hint="The URL at which the proxy reaches Caveau, without passing through a proxy."
+          hint="The URL at which the proxy reaches Caveau. For a proxy on another machine, enter the public address."
           placeholder={query.value?.snippets.server_address}
-        />
-        <Field
-          label="Public paths"
-          name="public_paths"
-          hint="Exact paths that need no login, separated by commas, such as /health."
         />
       </Form>
       <QueryResult query={query}>
@@ -78,16 +77,20 @@ export function ProxySnippets({ name, address }: { name: string; address: string
               </Snippet>
             ) : null}
             <Snippet label={PROXIES[proxy].label} text={snippets[proxy]}>
-              {PROXIES[proxy].note}
+              {isWildcard ? "The first line says how to protect each host with this." : PROXIES[proxy].note}
             </Snippet>
           </>
         )}
       </QueryResult>
       <p>
         To test it,{" "}
-        <a href={address} target="_blank" rel="noreferrer">
-          open the application
-        </a>{" "}
+        {isWildcard ? (
+          "open each application"
+        ) : (
+          <a href={address} target="_blank" rel="noreferrer">
+            open the application
+          </a>
+        )}{" "}
         in a private window. It must ask you to log in.
       </p>
     </>

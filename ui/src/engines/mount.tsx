@@ -82,7 +82,7 @@ export function MountPage({ path }: { path: string }): JSX.Element {
                 <EngineConfig mount={kind === "auth" ? `auth/${mountPath}` : mountPath} />
               )}
               {tuneConfig && mayTune ? (
-                <TuneForm path={`${encodePath(sysPath)}/tune`} config={tuneConfig} kind={kind} />
+                <TuneForm path={`${encodePath(sysPath)}/tune`} config={tuneConfig} kind={kind} type={mount.type} />
               ) : null}
               {mayDisable ? (
                 <ConfirmButton

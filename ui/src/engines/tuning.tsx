@@ -12,6 +12,7 @@ export interface TuneConfig {
   default_lease_ttl: number;
   max_lease_ttl: number;
   listing_visibility?: string;
+  options?: Record<string, string> | null;
 }
 
 const toFields = (config: TuneConfig) => ({
@@ -19,15 +20,20 @@ const toFields = (config: TuneConfig) => ({
   default_lease_ttl: formatTtl(config.default_lease_ttl),
   max_lease_ttl: formatTtl(config.max_lease_ttl),
   listing_visibility: config.listing_visibility === "unauth" ? "unauth" : "",
+  usesProfile: config.options?.use_provider_profile === "true",
 });
 
+const TYPES_WITH_PROFILE = ["ldap", "oidc", "jwt"];
+
 /** Renders the form that tunes a mount's description, TTLs and listing visibility. */
-export function TuneForm({ path, config, kind }: { path: string; config: TuneConfig; kind: MountKind }): JSX.Element {
+export function TuneForm(props: { path: string; config: TuneConfig; kind: MountKind; type: string }): JSX.Element {
+  const { path, config, kind, type } = props;
   const draft = useDraft(toFields(config), {
     read: async () => toFields(await get<TuneConfig>(path)),
-    write: (changes) =>
+    write: ({ usesProfile, ...changes }) =>
       post(path, {
         ...changes,
+        ...(usesProfile === undefined ? {} : { options: { use_provider_profile: String(usesProfile) } }),
         ...(changes.default_lease_ttl === "" ? { default_lease_ttl: "system" } : {}),
         ...(changes.max_lease_ttl === "" ? { max_lease_ttl: "system" } : {}),
       }),
@@ -49,6 +55,13 @@ export function TuneForm({ path, config, kind }: { path: string; config: TuneCon
             label="Show this method on the login page"
             checked={draft.values.listing_visibility === "unauth"}
             onChange={(isListed) => draft.set("listing_visibility", isListed ? "unauth" : "")}
+          />
+        ) : null}
+        {kind === "auth" && TYPES_WITH_PROFILE.includes(type) ? (
+          <Checkbox
+            label="Give new users their name and email address from the provider"
+            checked={draft.values.usesProfile}
+            onChange={(usesProfile) => draft.set("usesProfile", usesProfile)}
           />
         ) : null}
       </SaveForm>

@@ -70,6 +70,18 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
             <Button label="Stay logged in" onClick={() => location.assign(`${BASE_URL}/ui/`)} />
           </div>
         </>
+      ) : step?.kind === "denied" ? (
+        <>
+          <p class="problem" role="alert">
+            {step.reason}
+          </p>
+          <div class="buttons">
+            <a class="button main" href={`${BASE_URL}/ui/#/account`}>
+              Open my account
+            </a>
+            <Button label="Log in again" onClick={() => proceed(requireLogin(request))} />
+          </div>
+        </>
       ) : step?.kind === "confirm" ? (
         <>
           <p>

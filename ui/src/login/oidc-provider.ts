@@ -61,10 +61,13 @@ interface AuthorizationResponse {
   error_description?: string;
 }
 
-/** What has to happen next. With "log out", the user must agree to give up the current session. */
+/**
+ * What has to happen next. With "log out", the user must agree to give up the current session. With
+ * "denied", the user needs another kind of login.
+ */
 export type NextStep =
   | { kind: "redirect"; leave: () => void }
-  | { kind: "log in" | "log out"; reason: string }
+  | { kind: "log in" | "log out" | "denied"; reason: string }
   | { kind: "confirm"; username: string };
 
 /** The shared session that this page was opened with. A login on this page replaces it. */
@@ -153,6 +156,12 @@ export async function authorize(request: ProviderRequest, confirmed = false): Pr
     case "consent_required":
     case "account_selection_required":
       return { kind: "confirm", username: (await lookUpToken())?.data.display_name ?? "" };
+    case "unmet_authentication_requirements":
+      localStorage.removeItem(LOGIN_CHALLENGE_KEY); // so that the next attempt asks for a new login
+      return {
+        kind: "denied",
+        reason: `${response.error_description?.replace(/^./, (first) => first.toUpperCase())}.`,
+      };
     case "access_denied":
       if ((await lookUpToken())?.data.entity_id === "")
         return requireLogout("The application needs your identity. Log in with a user account.");

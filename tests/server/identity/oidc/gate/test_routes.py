@@ -219,7 +219,7 @@ async def test_a_child_token_cannot_obtain_a_cookie(server, http):
     ann = Visitor(http)
     await server.policy("ann", allow("auth/token/create"))
     ann.token = await server.token(by=await log_in(server, "ann"))
-    assert (await ann.authorize()).json["error"] == "access_denied"
+    assert "not a batch, child or orphan token" in (await ann.authorize()).json["error_description"]
 
 
 async def test_the_login_needs_https(server, http):
@@ -543,6 +543,7 @@ async def test_logins_end_for_good_with_their_application_or_its_address(server,
 
 async def test_logins_and_refresh_tokens_have_separate_limits(server, http, ann, monkeypatch):
     monkeypatch.setattr(refresh_grants, "MAX_GRANTS_PER_ENTITY", 1)
+    monkeypatch.setattr(refresh_grants, "MAX_GATE_LOGINS_PER_ENTITY", 1)
     client = {"client_id": "git", "client_type": "public", "assignments": "family", "refresh_token_ttl": DAY}
     await server.call("update", "identity/oidc/key/fast", {"algorithm": "ES256", "allowed_client_ids": "*"})
     await server.call("update", "identity/oidc/client/git", client | {"redirect_uris": "https://git", "key": "fast"})
@@ -562,7 +563,7 @@ async def test_an_application_in_a_namespace(server, http, ann):
     await server.call("update", "team/sys/auth/userpass", {"type": "userpass"})
     await server.call("update", "team/auth/userpass/users/tom", {"password": PASSWORD})
     await server.call("update", f"team/{CLIENT}", {"protected_address": APP, "assignments": "allow_all"})
-    assert "uri /gate/team/app\n" in (await server.call("read", f"team/{CLIENT}/proxy")).data["caddy"]
+    assert "uri /gate/team/app/@" in (await server.call("read", f"team/{CLIENT}/proxy")).data["caddy"]
     tom = Visitor(http, "/gate/team/app", namespace="team/")
     assert f"/ui/vault/team/{PROVIDER}/authorize" in (await tom.open()).headers["location"]
     await tom.enter("tom")
@@ -666,3 +667,14 @@ async def test_requiring_a_second_factor_ends_the_logins_without_one(ann, http, 
 async def test_a_login_ends_when_a_logout_could_no_longer_find_it(server, ann, address, status):
     await server.call("update", "sys/config/address", {"address": address})
     assert await ann.status() == status
+    await server.call("update", "sys/config/address", {"address": "https://caveau.example"})
+    assert await ann.status() == status
+
+
+@pytest.mark.parametrize(
+    ("origin", "field"), [("https://old.example", "error"), ("https://caveau.example:443", "code")]
+)
+async def test_a_page_of_a_former_address_gets_no_code(server, ann, origin, field):
+    query = dict(parse_qsl(urlsplit((await Visitor(ann.http).open()).headers["location"]).query))
+    headers = {"origin": origin, "host": origin.removeprefix("https://")}
+    assert field in (await ann.http.request("POST", f"/v1/{PROVIDER}/authorize", query, ann.token, **headers)).json

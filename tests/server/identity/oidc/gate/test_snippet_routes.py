@@ -54,7 +54,7 @@ async def test_the_ca_is_used_only_with_https(server):
     assert all("/my-ca.pem" in text and "https://caveau.example" in text for text in await snippets())
     plain = await snippets(server_address="10.0.0.1:8200", public_paths="/,/.well-known/a.txt")
     assert all("/my-ca.pem" not in text and "http://10.0.0.1:8200" in text for text in plain)
-    assert list(yaml.safe_load(plain[1])["http"]["routers"]) == ["app-protected", "app-public"]
+    assert list(yaml.safe_load(plain[1])["http"]["routers"]) == ["app-protected", "app-admitted", "app-public"]
 
 
 async def test_behind_a_proxy_the_check_goes_to_the_full_listener():

@@ -12,30 +12,36 @@ from __future__ import annotations
 
 import hashlib
 import html
+import math
 import re
 from typing import Annotated, Final
 from urllib.parse import parse_qsl, quote, urlencode
 
-from ....common.errors import CaveauError, NotFound, PermissionDenied, Unavailable
-from ....common.formats.cookies import HostCookie
-from ....framework import Field, Params, Response, read, update
-from ....framework.formats.base64text import encode_urlsafe
-from ....framework.trials import is_loopback
-from ...access.requests.request import CoreRequest
-from ...access.tokens.entry import random_id
-from ..store.records import Profile
-from ..store.refresh_grants import RefreshGrant
-from .authorize import code_name
-from .records import DAY, GATE_PROVIDER, Client, Code, Provider
-from .token import TokenRoutes
+from .....common.errors import CaveauError, NotFound, PermissionDenied, Unavailable
+from .....common.formats.cookies import HostCookie
+from .....framework import Field, Params, Response, read, update
+from .....framework.formats.base64text import encode_urlsafe
+from .....framework.trials import is_loopback
+from ....access.requests.request import CoreRequest
+from ....access.tokens.entry import random_id
+from ...store.records import Profile
+from ...store.refresh_grants import RefreshGrant
+from ..authorize import code_name
+from ..protected_addresses import CALLBACK_PATH
+from ..records import DAY, GATE_LOGIN_SECONDS, GATE_PROVIDER, Client, Code, Provider
+from ..token import TokenRoutes
+from .public_paths import is_public
 
-LOGIN_COOKIE: Final = HostCookie("__Host-caveau-login", 30 * DAY, "Lax")
+LOGIN_COOKIE: Final = HostCookie("__Host-caveau-login", GATE_LOGIN_SECONDS, "Lax")
 VERIFIER_COOKIE: Final = HostCookie("__Host-caveau-verifier", DAY, "Lax")
 """The PKCE verifier, which ties a code to the browser that began the login. All tabs share it."""
 _SECRET_LENGTH: Final = 43
 _LOGIN_PATTERN: Final = re.compile(r"([\w-]{1,128})\.(\w{43})", re.ASCII)  # the entity's ID and the secret
 _VERIFIER_PATTERN: Final = re.compile(r"\w{43}", re.ASCII)
-_PORT: Final = re.compile(r":\d+\Z")
+_ANONYMOUS: Final = {
+    "Remote-Admitted": "yes", "Remote-User": "", "Remote-Name": "", "Remote-Email": "", "Remote-Groups": "",
+}  # fmt: skip
+"""An admission has all these headers, even empty ones. Some proxies keep the visitor's if the response lacks one."""
 _RESERVED_PREFIX: Final = "/.caveau/"
 _LOGOUT_PATH: Final = "/.caveau/logout"
 _RETURN_PATH_PATTERN: Final = re.compile(r"/[!-~]*")
@@ -59,11 +65,17 @@ class GateRoutes(TokenRoutes):
     async def check_gate(self, req: CoreRequest, p: GateParams) -> Response:
         """Decide whether a reverse proxy may admit a visitor. This is served only as /gate/NAME."""
         client, provider = await self._application(req, p.name)
-        if problem := _proxy_problem(req, client):
+        headers, login_host = req.logical_request.headers, self.login_host(req, provider)
+        origin = client.gate_origin(headers["x-forwarded-host"], login_host)
+        if problem := _proxy_problem(req, origin):
             return _page(403, problem)
-        user = await self._logged_in_user(req, client, provider)
+        if headers["replaces-identity"] and is_public(headers["x-forwarded-uri"], client.public_paths):
+            return Response(status=200, bare=True, headers=dict(_ANONYMOUS))
+        user = await self._logged_in_user(req, client, origin, login_host)
         if user is None:
-            return self._begin_login(req, client, provider) if _is_navigation(req) else _page(401, "Log in first.")
+            if not _is_navigation(req):
+                return _page(401, "Log in first.")
+            return self._begin_login(req, client, provider, origin)
         await self._check_assignment(req, client, user)
         has_email = await self.identity.emails.is_first_holder(self.identity.area.committed, user.entity)
         return Response(status=200, bare=True, headers=_identity_headers(user, has_email=has_email))
@@ -73,8 +85,9 @@ class GateRoutes(TokenRoutes):
         """Exchange an authorization code for the cookie of a protected application, or revoke that cookie. This is
         served only as /gate/NAME."""
         client, provider = await self._application(req, p.name)
-        headers = req.logical_request.headers
-        if problem := _proxy_problem(req, client):
+        headers, login_host = req.logical_request.headers, self.login_host(req, provider)
+        origin = client.gate_origin(headers["x-forwarded-host"], login_host)
+        if problem := _proxy_problem(req, origin):
             return _page(403, problem)
         path, _, query_text = headers["x-forwarded-uri"].partition("?")
         if path == _LOGOUT_PATH:
@@ -89,15 +102,15 @@ class GateRoutes(TokenRoutes):
         verifier = VERIFIER_COOKIE.read(headers["cookie"])
         if not _VERIFIER_PATTERN.fullmatch(verifier):  # Starting again would loop in a browser that rejects cookies.
             return _page(401, "The login has expired, or your browser does not accept cookies from this application.")
-        return_url = client.protected_address + _return_path(query.get("state", ""))
-        code = await self._take_gate_code(req, client, query.get("code", ""), verifier)
+        return_url = origin + _return_path(query.get("state", ""))
+        code = await self._take_gate_code(req, client, origin, query.get("code", ""), verifier)
         user = None if code is None else await self._user_of_code(req, code)
-        if code is None or user is None or code.login_host not in ("", self.login_host(req, provider)):
+        if code is None or user is None or self._has_moved(code, login_host):
             # For example, another tab has replaced the verifier. The login starts again.
             return _redirect(return_url)
         await self._check_assignment(req, client, user)
         self.tokens.audit_as(req, user, allowed=True)
-        if not (cookie := await self._store_login(req, client, code, user)):
+        if not (cookie := await self._store_login(req, client, origin, code, user)):
             return _page(403, "The account with which you logged in no longer exists.", can_log_out=True)
         return _redirect(return_url, LOGIN_COOKIE.header(cookie))
 
@@ -121,20 +134,25 @@ class GateRoutes(TokenRoutes):
             raise Unavailable("the application's client lacks authorization_code, or the default provider excludes it")
         return client, provider
 
-    async def _logged_in_user(self, req: CoreRequest, client: Client, provider: Provider) -> Profile | None:
+    async def _logged_in_user(self, req: CoreRequest, client: Client, origin: str, login_host: str) -> Profile | None:
         if (login := _login_in_cookie(req)) is None:
             return None
         entity_id, name = login
         grants, view = self.identity.refresh_grants, self.identity.area.committed
         grant = await grants.get_cached(view, entity_id, name)
-        if grant is None or not client.has_gate_login(grant) or self.clock.time() >= grant.expire_time:
+        if grant is None or not client.has_gate_login(grant) or grant.protected_address != origin:
             return None
-        # Under another name, the server does not get the browser's ID, so a logout would miss this login.
-        if grant.login_host not in ("", self.login_host(req, provider)):
+        if self.clock.time() >= min(grant.expire_time, _end_of_login(client, grant.auth_time)):
+            return None
+        if self._has_moved(grant, login_host):
             return None
         user = await self.enabled_profile(entity_id)
         is_current = user is not None and user.id == entity_id and await self.tokens.has_login(req, grant, user)
         return user if is_current else None
+
+    def _has_moved(self, login: Code | RefreshGrant, login_host: str) -> bool:
+        """Under another name, the server does not get the browser's ID, so a logout would miss this login."""
+        return login.host_changes != self.host_changes() or login.login_host not in ("", login_host)
 
     async def _check_assignment(self, req: CoreRequest, client: Client, user: Profile) -> None:
         """Raise PermissionDenied, which is audited with the user, unless the user may use the application now."""
@@ -144,14 +162,14 @@ class GateRoutes(TokenRoutes):
             error.response = _page(403, f"The user {user.name} may not use this application.", can_log_out=True)
             raise error
 
-    def _begin_login(self, req: CoreRequest, client: Client, provider: Provider) -> Response:
+    def _begin_login(self, req: CoreRequest, client: Client, provider: Provider, origin: str) -> Response:
         headers = req.logical_request.headers
         verifier = VERIFIER_COOKIE.read(headers["cookie"])
         if not _VERIFIER_PATTERN.fullmatch(verifier):
             verifier = random_id(_SECRET_LENGTH)
         query = {
             "client_id": client.client_id,
-            "redirect_uri": client.gate_callback,
+            "redirect_uri": origin + CALLBACK_PATH,
             "response_type": "code",
             "scope": "openid",
             "code_challenge": _challenge(verifier),
@@ -168,13 +186,15 @@ class GateRoutes(TokenRoutes):
             raise CaveauError("protected applications need a public address with HTTPS: set sys/config/address")
         return url
 
-    async def _take_gate_code(self, req: CoreRequest, client: Client, raw_code: str, verifier: str) -> Code | None:
+    async def _take_gate_code(
+        self, req: CoreRequest, client: Client, origin: str, raw_code: str, verifier: str
+    ) -> Code | None:
         """Consume an authorization code of this client. Return it if it is valid for the browser with ``verifier``."""
         code = await self.oidc.codes.get(req.storage, code_name(raw_code))
         if code is None or not client.is_same(code.client_id, code.client_instance):
             return None
         self.delete_code(req, raw_code, code)
-        expected = (GATE_PROVIDER, client.gate_callback, "S256", _challenge(verifier))
+        expected = (GATE_PROVIDER, origin + CALLBACK_PATH, "S256", _challenge(verifier))
         matches = (code.provider, code.redirect_uri, code.code_challenge_method, code.code_challenge) == expected
         return code if matches and code.expires > self.clock.time() else None
 
@@ -183,7 +203,7 @@ class GateRoutes(TokenRoutes):
         user, source = await self.enabled_profile(code.entity_id), await self.tokens.code_source(req, code)
         return None if user is None or source is None or await self._is_revoked(req, source, user) else user
 
-    async def _store_login(self, req: CoreRequest, client: Client, code: Code, user: Profile) -> str:
+    async def _store_login(self, req: CoreRequest, client: Client, origin: str, code: Code, user: Profile) -> str:
         """Store a login and return the value of its cookie, or "" if the user's alias, account or role was deleted."""
         if (login := await self.tokens.alias_and_account(req, code, user)) is None:
             return ""
@@ -198,21 +218,24 @@ class GateRoutes(TokenRoutes):
             alias_id=alias.id,
             auth_time=code.auth_time,
             creation_time=now,
-            expire_time=now + LOGIN_COOKIE.lifetime_seconds,
+            expire_time=min(now + GATE_LOGIN_SECONDS, _end_of_login(client, code.auth_time)),
             rotation_time=now,
             rotation_key="",
             account=account,
             has_mfa=code.has_mfa,
-            protected_address=client.protected_address,
+            protected_address=origin,
             browser_id=code.browser_id,
             login_host=code.login_host,
+            host_changes=code.host_changes,
             browser=await self.tokens.browser_name(req, code),
         )
         if not await self.tokens.has_login(req, grant, user):
             return ""
         grants, view = self.identity.refresh_grants, self.identity.view(req)
         # The new cookie replaces the browser's previous one.
-        await grants.revoke(view, user.id, lambda old: client.has_gate_login(old) and old.browser_id == code.browser_id)
+        await grants.revoke(
+            view, user.id, lambda old: (old.protected_address, old.browser_id) == (origin, code.browser_id)
+        )
         await grants.add(view, user.id, _grant_name(secret), grant, self.clock.earliest())
         return f"{user.id}.{secret}"
 
@@ -223,15 +246,17 @@ def _login_in_cookie(req: CoreRequest) -> tuple[str, str] | None:
     return match and (match[1], _grant_name(match[2]))
 
 
-def _proxy_problem(req: CoreRequest, client: Client) -> str:
+def _end_of_login(client: Client, auth_time: int) -> float:
+    return auth_time + client.login_ttl if client.login_ttl else math.inf
+
+
+def _proxy_problem(req: CoreRequest, origin: str) -> str:
     """Return why a request cannot be a visit to this application, or "". The host never selects the application."""
     headers = req.logical_request.headers
     if not (headers["x-forwarded-method"] and headers["x-forwarded-uri"].startswith("/")):
         return "The proxy must send the visitor's method and path in X-Forwarded-Method and X-Forwarded-Uri."
-    # Cookies ignore ports, and a router may forward another port to the proxy.
-    origin = _PORT.sub("", f"https://{headers['x-forwarded-host']}").lower()
-    if origin != _PORT.sub("", client.protected_address):
-        return "The host in the proxy's X-Forwarded-Host header is not that of the application's protected address."
+    if not origin:
+        return "The host that the proxy has sent is not this application's, or belongs to another application."
     return ""
 
 
@@ -240,7 +265,8 @@ def _is_navigation(req: CoreRequest) -> bool:
     data."""
     headers = req.logical_request.headers
     mode = headers["sec-fetch-mode"]
-    is_page = mode == "navigate" if mode else "text/html" in headers["accept"]
+    # A page load that a service worker passes on has the mode same-origin.
+    is_page = "text/html" in headers["accept"] if mode in ("", "same-origin") else mode == "navigate"
     return is_page and headers["x-forwarded-method"] in ("GET", "HEAD")
 
 
@@ -251,9 +277,8 @@ def _return_path(uri: str) -> str:
 
 
 def _identity_headers(user: Profile, *, has_email: bool) -> dict[str, str]:
-    """Return all four headers, even empty ones. Some proxies keep the visitor's header if the response lacks it."""
     groups = sorted(_header_value(group.name).replace(",", "%2C") for group in user.groups)
-    return {
+    return _ANONYMOUS | {
         "Remote-User": _header_value(user.name),
         "Remote-Name": _header_value(user.metadata.get("name") or user.name),
         "Remote-Email": _header_value(user.metadata["email"]) if has_email else "",

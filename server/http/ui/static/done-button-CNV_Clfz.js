@@ -1,1 +1,0 @@
-import{$t as e,Yt as t,k as n}from"./index-DKlIvluX.js";function r({href:r=e(n)}){return t(`p`,{children:t(`a`,{class:`button main`,href:r,children:`Done`})})}export{r as t};

@@ -1,0 +1,48 @@
+"""Names the users of an application with ``require_mfa`` who have no second factor.
+
+A password is enough to add the first one, so the requirement does not protect these users from a stolen password yet.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ....framework.concurrency.cooperative_yield import CooperativeYield
+from ....framework.toolkit.intact_reads import IntactView
+from ...access.requests.request import CoreRequest
+from ...access.requests.subrequests import Subrequests
+from .base import OidcEngine
+from .records import Client
+
+_METHODS_OF_PEOPLE: Final = frozenset({"userpass", "ldap", "oidc", "jwt", "okta", "radius"})
+_MAX_CHECKED_ENTITIES: Final = 2000
+_MAX_NAMED: Final = 20
+
+
+async def warn_of_users_without_factor(engine: OidcEngine, req: CoreRequest, client: Client) -> list[str]:
+    """Return the warnings. They name only the users whom the caller may read."""
+    identity, view, yielder = engine.identity, IntactView(engine.identity.area.committed), CooperativeYield()
+    accessors = {mount.entry.accessor for mount in engine.routing.mounts() if mount.entry.type in _METHODS_OF_PEOPLE}
+    ids, names = await view.list(identity.entities.path, limit=_MAX_CHECKED_ENTITIES), list[str]()
+    for id_ in ids:
+        await yielder.maybe_yield()
+        user = await identity.profile(view, id_)
+        if (
+            user
+            and not user.entity.disabled
+            and not accessors.isdisjoint(user.aliases)
+            and await engine.oidc.is_assigned(req.storage, client, user)
+            and not await engine.tokens.has_factor(req, id_)
+            and Subrequests(req).may("read", f"{req.mount_point}entity/id/{id_}")
+        ):
+            names.append(user.name)
+    warnings = []
+    if names:
+        more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
+        warnings.append(
+            "These users have no authenticator app or passkey. Until they add one on their account page, anyone who "
+            f"knows their password can do so: {', '.join(sorted(names)[:_MAX_NAMED])}{more}."
+        )
+    if len(ids) == _MAX_CHECKED_ENTITIES:
+        warnings.append(f"Only {len(ids)} users were checked for a second factor. For the rest, run: caveau mfa list")
+    return warnings
