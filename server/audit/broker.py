@@ -108,6 +108,9 @@ class Broker(Devices):
         return response
 
     async def _write_failure(self, record: Record, tenant: Tenant) -> None:
+        if record.token is None and record.request.token:
+            with suppress(CaveauError):
+                record.has_unused_token = await tenant.tokens.lookup(tenant.store, record.request.token) is not None
         if self._refusals is None and not self.closed:
             self._refusals = Refusals(partial(self.record_without_response, tenant))
         if self._refusals is None or not self._refusals.summarizes(record):

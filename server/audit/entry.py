@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final
 
@@ -282,11 +282,17 @@ class Formatter:
         )  # fmt: skip
 
     def _request_data_json(self, record: Record, plain_keys: frozenset[str]) -> bytes:
-        data, is_limited = record.request.data, record.is_anonymous
-        if not (is_limited and has_too_many_values(data, _MAX_ANONYMOUS_DATA_VALUES)):
-            hashed = hash_values(data, self._hash, plain_keys, from_client=True, is_small=record.has_small_request)
-            if len(text := dumps_lossy(hashed)) <= _MAX_ANONYMOUS_DATA_BYTES or not is_limited:
-                return text
+        def serialize(data: Any) -> bytes:
+            is_small = record.has_small_request
+            return dumps_lossy(hash_values(data, self._hash, plain_keys, from_client=True, is_small=is_small))
+
+        return self._bounded(record.request.data, serialize) if record.is_anonymous else serialize(record.request.data)
+
+    def _bounded(self, data: Any, serialize: Callable[[Any], bytes]) -> bytes:
+        """Serialize the data of a request without a valid token, or replace it with one hash if it is large."""
+        is_small = not has_too_many_values(data, _MAX_ANONYMOUS_DATA_VALUES)
+        if is_small and len(text := serialize(data)) <= _MAX_ANONYMOUS_DATA_BYTES:
+            return text
         return dumps_lossy(self.hash(dumps_lossy(data).decode()))
 
     def _audited_headers(self, record: Record) -> dict[str, list[str]]:
@@ -320,7 +326,12 @@ class Formatter:
                 "http_raw_body": self._hash(response.body.decode("utf-8", "backslashreplace")),
                 "http_status_code": response.status or 200,
             }
-            fields.append(b'"data":' + dumps_lossy(raw))
+            fields.append(b'"data":' + (self._bounded(raw, dumps_lossy) if record.is_anonymous else dumps_lossy(raw)))
+        elif response.data is not None and record.is_anonymous:
+            keys = frame.plain_response_keys
+            fields.append(
+                b'"data":' + self._bounded(response.data, lambda _: self._response_data_json(record, keys, response))
+            )
         elif response.data is not None:
             fields.append(b'"data":' + self._response_data_json(record, frame.plain_response_keys, response))
         if response.warnings:
@@ -450,5 +461,5 @@ def _client_json(address: str, peer: object) -> bytes:
     """Serialize the ``remote_address`` and ``remote_port`` fields. ``peer`` is the socket's peer, which may be a
     proxy.
     """
-    address_json = b',"remote_address":' + dumps_lossy(address) if address else b""
+    address_json = b',"remote_address":' + dumps_lossy(_cut(address)) if address else b""
     return address_json + b',"remote_port":%d' % peer[1] if isinstance(peer, tuple) else address_json

@@ -75,6 +75,7 @@ class Record:
     _mount_resolved: bool = False  # whether the mount and the namespace have been resolved
     mount: Mount | None = None
     token: TokenEntry | None = None
+    has_unused_token: bool = False  # whether it failed early, although its token exists
     decision: Decision | None = None
     started_at: float = 0.0  # when the handler started, in seconds since the epoch
     response: Response | None = None
@@ -187,7 +188,8 @@ class Record:
     @property
     def is_anonymous(self) -> bool:
         """Whether the request has no token that is known to be valid. The server's own requests need none."""
-        return (self.token is None or not self.request.token) and not self.request.from_config
+        has_token = self.has_unused_token or (self.token is not None and self.request.token)
+        return not (has_token or self.request.from_config)
 
     @property
     def ended(self) -> bool:

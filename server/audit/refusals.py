@@ -27,7 +27,8 @@ class Refusals:
         A login that is checked, like any other change, has had its request entry written before that.
         """
         request = record.request
-        if record.request_groups is not None or not record.is_anonymous or request.parent is not None:
+        is_stranger = record.is_anonymous and record.token is None  # The gate identifies a user without a token.
+        if record.request_groups is not None or not is_stranger or request.parent is not None:
             return False
         return not self._summaries[request.login_listener].admit(request.remote_address)
 

@@ -383,7 +383,9 @@ class Leadership(Role):
                 request.headers, self._server.current.cluster["cluster_id"]
             )
         ):
-            if self._audit.devices and not (request.is_gate_check or self._server.is_public_status(request)):
+            # The active node audits a login listener's request too, and only it can tell which ones to summarize.
+            is_skipped = request.is_gate_check or request.login_listener or self._server.is_public_status(request)
+            if self._audit.devices and not is_skipped:
                 self._audit.record_without_response(namespaces.root, request)
             return _Routing.FORWARD
         await self._switcher.wait_until_ready()

@@ -312,6 +312,8 @@ class Pipeline:
         if call.route.login and call.verifies_credentials and (username := getattr(params, call.route.login)):
             if call.request.login_listener and call.needs_token:
                 check_own_account(req, username)
+            if call.request.outcome.audit is not None:
+                call.request.outcome.audit.set_routing(req, decision)
             # The lockout comes first, so that a flood of logins that it refuses can be summarized in the logs.
             result = await call.tenant.logins.attempt(
                 req, username, lambda *_: self._call_engine(req, call, params, decision, writes, perf_counter()), params

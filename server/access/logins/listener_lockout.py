@@ -4,8 +4,9 @@ There are three counts: for a user at one address, for an address, and for a use
 memory, so that a stranger causes no writes. As in ``lockout.py``, unknown names are counted like those of users.
 
 Passwords are tried in turn. For userpass, all users share one queue, so a flood occupies one core and delays a login at
-another listener by at most one hash. For a directory, each user has a queue, so that concurrent guesses cannot pass the
-limits and trigger the directory's own lockout.
+another listener by at most one hash. A second one is for the addresses from which a user has logged in before. For a
+directory, each user has a queue, so that concurrent guesses cannot pass the limits and trigger the directory's own
+lockout.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from typing import Final, NamedTuple, TypeVar
 from weakref import WeakValueDictionary
 
 from ....common.clock import Clock
-from ....common.errors import InvalidCredentials, PermissionDenied, RateLimited
+from ....common.errors import InvalidRequest, PermissionDenied, RateLimited, ServiceFailed
 from ...config.model import UserLockoutConfig
 from .failures import MAX_KNOWN_NAMES, MAX_UNKNOWN_NAMES, Failures, LockoutSite
 
@@ -65,13 +66,13 @@ class ListenerLockout:
         self.unknown: OrderedDict[Claimant, Failures] = OrderedDict()
         self._addresses: OrderedDict[str, Failures] = OrderedDict()
         self._in_progress = Counter[str]()
-        self._turns: WeakValueDictionary[tuple[str, ...], _Queue] = WeakValueDictionary()
+        self._turns: WeakValueDictionary[object, _Queue] = WeakValueDictionary()
 
     @asynccontextmanager
     async def wait_for_turn(self, claimant: Claimant, *, has_logged_in: bool) -> AsyncIterator[None]:
-        """Raises RateLimited if the queue is full, unless the user has logged in from this network before."""
-        queue = self._turns.setdefault(() if claimant.is_hashed_here else claimant[:2], _Queue())
-        if queue.length >= _MAX_QUEUED and not has_logged_in:
+        """Raises RateLimited if the queue is full. ``has_logged_in``: the user, from this network."""
+        queue = self._turns.setdefault(has_logged_in if claimant.is_hashed_here else claimant[:2], _Queue())
+        if queue.length >= _MAX_QUEUED:
             raise RateLimited("the server is busy with other logins: use a passkey, or try again in a minute")
         queue.length += 1
         try:
@@ -94,7 +95,9 @@ class ListenerLockout:
         self._in_progress[network] += 1
         try:
             yield
-        except InvalidCredentials:
+        except ServiceFailed:
+            raise
+        except InvalidRequest:  # also for a missing password, because each attempt is logged
             self._count(self._addresses, _MAX_ADDRESSES, network, site, _ADDRESS_RULES)
             raise
         finally:

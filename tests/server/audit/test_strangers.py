@@ -33,6 +33,12 @@ async def test_an_entry_has_a_fixed_size(audited, options, token):
         assert [len(line) < 3500 for line in audited.memory.written] == [True, True]
 
 
+async def test_a_large_public_response_has_a_fixed_size_too(audited):
+    await audited.enable()
+    await audited.server.call("read", "sys/internal/specs/openapi", token="")
+    assert len(audited.memory.written[-1]) < 3500
+
+
 async def test_an_ordinary_login_and_a_large_request_with_a_token_are_complete(audited):
     await add_user(audited.server, "ann")
     await audited.enable()
@@ -49,13 +55,14 @@ async def test_only_a_flood_of_requests_that_are_refused_unchecked_is_summarized
     audited.memory.written.clear()
     caplog.set_level(logging.INFO, "caveau.server.login")
     for number in range(20 + 100 + 50):  # The address is blocked after 20.
-        await send(server, f"auth/userpass/login/user{number}", {"password": "wrong"}, **OUTSIDE)
+        await send(server, f"auth/userpass/login/user{number}", {"password": "wrong" * (number % 2)}, **OUTSIDE)
     assert (len(audited.entries()), caplog.messages.count("login failed")) == (2 * 120, 120)
     elsewhere = OUTSIDE | {"remote_address": "203.0.113.6"}
     for password in ("wrong", PASSWORD):
         await send(server, "auth/userpass/login/ann", {"password": password}, **elsewhere)
     await send(server, "sys/mounts/a", {}, "revoked")
-    assert (len(audited.entries()), caplog.messages.count("login failed")) == (2 * 123, 121)
+    await send(server, "sys/mounts/a", {}, server.root, **OUTSIDE)
+    assert (len(audited.entries()), caplog.messages.count("login failed")) == (2 * 124, 121)
     server.core.pipeline._failed_logins._unchecked.flush()
     assert caplog.records[-1].values == {"count": 50, "addresses": "203.0.113.5"}
     await server.seal()

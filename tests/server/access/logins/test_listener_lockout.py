@@ -119,12 +119,10 @@ async def test_a_flood_has_a_bounded_share_of_the_hashing(server, monkeypatch):
     await asyncio.wait(guesses, return_when=asyncio.FIRST_COMPLETED)
     assert all(each.auth for each in await asyncio.gather(*(login(server, HOTEL, outside=False) for _ in range(30))))
     assert len(hashing) == 1
-    from_known_address = asyncio.create_task(login(server, PHONE))
-    await login(server, HOTEL, outside=False)
+    assert (await login(server, PHONE)).auth
     may_finish.set()
     errors = [type(error) for error in await asyncio.gather(*guesses, return_exceptions=True)]
     assert (errors.count(InvalidCredentials), errors.count(RateLimited)) == (24, 6)
-    assert (await from_known_address).auth
 
 
 @pytest.mark.parametrize("name", ["ann", "nobody"])
