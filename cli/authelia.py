@@ -52,6 +52,8 @@ def _parse_user(name: str, entry: Any, problems: list[str]) -> User:
         raise ValueError("a name may have only letters, digits, dots, hyphens and underscores")
     if not isinstance(entry, dict):
         raise ValueError("the entry is not a mapping")
+    if "<<" in entry:
+        raise ValueError("write out the fields that << merges, which could disable the user")
     fields = {key: value for key, value in entry.items() if value and value not in _NULLS}
     groups = fields.pop("groups", [])
     groups = [groups] if isinstance(groups, str) else groups

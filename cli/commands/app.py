@@ -56,14 +56,22 @@ def update(run: Invocation) -> int:
     with run.on_error(f"Error updating {name}"):
         _check_proxy_flags(run, _read(client, name))
         group_ids = _group_ids(run, client)
-        if group_ids or run.flags.get_bool("everyone"):
-            settings["assignments"] = [_assignment(name) if group_ids else _EVERYONE]
-        if not settings:
+        is_open = run.flags.get_bool("everyone")
+        if not (settings or group_ids or is_open):
             raise CommandError("Specify a setting to change.", 1)
+        clients = _clients(client).items() if group_ids else ()
+        if others := [other for other, each in clients if other != name and _assignment(name) in each["assignments"]]:
+            raise CommandError(f"That would also change who may use {', '.join(others)}, with the same assignment.")
+        # The rules come first, so that new users are never admitted under the old ones.
+        response = client.write(_path(name), settings) if settings else None
         if group_ids:
             client.write(_assignment_path(name), {"group_ids": group_ids, "entity_ids": []})
-        run.print_warnings(client.write(_path(name), settings))
-        if run.flags.get_bool("everyone"):
+        if group_ids or is_open:
+            # The server repeats its warnings, for the new users, except for the one about removed public paths.
+            run.print_warnings(response if "public_paths" in settings else None)
+            response = client.write(_path(name), {"assignments": [_assignment(name) if group_ids else _EVERYONE]})
+        run.print_warnings(response)
+        if is_open:
             _remove_assignment(client, name)
     _note(f"Success! Updated the application {name}.")
     return show(run)
@@ -89,7 +97,6 @@ def show(run: Invocation) -> int:
 def list_(run: Invocation) -> int:
     client = client_without_wrapping(run)
     with run.on_error("Error listing applications"):
-        clients = ((client.list(_CLIENTS) or {}).get("data") or {}).get("key_info") or {}
         applications = [
             {
                 "name": name,
@@ -97,7 +104,7 @@ def list_(run: Invocation) -> int:
                 "address": settings.get("protected_address") or ", ".join(settings["redirect_uris"]),
                 "users": _describe_users(client, settings["assignments"]),
             }
-            for name, settings in sorted(clients.items())
+            for name, settings in sorted(_clients(client).items())
         ]
     if not run.is_table:
         return run.print_data(applications)
@@ -146,7 +153,7 @@ def _print_snippet(run: Invocation, client: Client, proxy: str, *, is_wildcard: 
     query = {flag.replace("-", "_"): value for flag, value in parameters.items() if value}
     snippet = client.request_data("GET", f"{_path(run.args[0])}/proxy", query=query)[proxy]
     if is_wildcard:
-        _note("The first line says how to protect each host with this.")
+        _note("Save this for the proxy, add what its first comment says to each host, and reload the proxy.")
     else:
         _note(_PLACES[proxy] + ("" if "upstream" in query else " Without -upstream, it forwards to 127.0.0.1:8080."))
     return run.echo(snippet.rstrip("\n")) if run.is_table else run.print_data({proxy: snippet})
@@ -185,6 +192,10 @@ def _describe_users(client: Client, assignments: list[str]) -> str:
     return ", ".join(names) or "nobody"
 
 
+def _clients(client: Client) -> dict[str, dict[str, Any]]:
+    return dict(((client.list(_CLIENTS) or {}).get("data") or {}).get("key_info") or {})
+
+
 def _read(client: Client, name: str) -> dict[str, Any]:
     if not (settings := (client.read(_path(name)) or {}).get("data")):
         raise CommandError(f'The application "{name}" does not exist. To list the names, run: caveau app list')
@@ -221,10 +232,10 @@ _SETTING_FLAGS = (
     Flag(
         "public-path",
         "strings",
-        "With -protect, a path that needs no login, such as /health or /api/*. May be repeated.",
+        "Protected path that needs no login, such as /health or /api/*. May be repeated.",
     ),
-    Flag("require-mfa", "bool", "With -protect, require a login with a second factor or a passkey."),
-    Flag("login-ttl", "duration", "With -protect, how long after logging in a user must log in again."),
+    Flag("require-mfa", "bool", "Require a second factor or a passkey for a protected application, unless =false."),
+    Flag("login-ttl", "duration", "How long after logging in the users of a protected application must do so again."),
 )
 _PROXY_FLAGS = (
     Flag("proxy", "string", 'Print the configuration of this reverse proxy: "caddy", "nginx" or "traefik".'),

@@ -54,7 +54,10 @@ def _choose_mount(client: Client, path: str) -> str:
         if entry["type"] == "userpass" and path.strip("/") in ("", point[:-1])
     }
     if not mounts:
-        raise CommandError("There is no such userpass mount. Check -mount, or run: caveau auth enable userpass")
+        raise CommandError(
+            f"There is no userpass mount{path and ' at ' + path}. "
+            "Run: caveau auth enable -listing-visibility=unauth userpass"
+        )
     return max(mounts, key=lambda point: mounts[point]["config"].get("listing_visibility") == "unauth")
 
 

@@ -37,6 +37,7 @@ CAVEAU_ONLY_FLAGS = {
 ENTRIES = [(entry, words) for entry in ROOT.children if entry.name != "server" for words in [[entry.name]]]
 
 CAVEAU_ONLY_COMMANDS = {
+    "app add", "app list", "app remove", "app show", "app update", "user import",
     "apply", "audit report", "auth restore", "export", "kv copy", "kv export", "kv import", "kv move", "kv restore",
     "mfa disable", "mfa enable", "mfa list", "mfa recovery-codes", "mfa require", "mfa status",
     "lab", "operator adopt", "operator copy", "operator raft join-token", "operator raft recover",

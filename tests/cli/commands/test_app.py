@@ -31,6 +31,10 @@ def test_an_application_is_added_changed_and_removed(caveau, api):
     )
     assert added.out == api.read("identity/oidc/client/sonarr/proxy?upstream=a:1")["caddy"]
     assert "already exists" in caveau("app", "add", "sonarr", PROTECT, "-everyone").err
+    assert caveau("app", "update", "sonarr", "-group=admins", "-require-mfa", "-login-ttl=1s").code == 2
+    api.write("identity/oidc/client/other", {"assignments": "app-sonarr"})
+    assert "who may use other" in caveau("app", "update", "sonarr", "-group=admins").err
+    assert (show("sonarr")["users"], caveau("app", "remove", "other").code) == ("group media", 0)
     assert caveau("app", "update", "sonarr", "-group=admins", "-require-mfa", "-login-ttl=12h").code == 0
     expected = {"users": "group admins", "public_paths": ["/api/*"], "require_mfa": True, "login_ttl": 43200}
     assert show("sonarr").items() >= expected.items()

@@ -28,7 +28,8 @@ users:
   owner:
     password: "{argon2id("taken over")}"
     groups: [admins]
-  a@b: {{}}
+  a@b: &off {{disabled: true}}
+  merged: {{<<: *off}}
   odd: {{disabled: maybe}}
 """
 
@@ -43,7 +44,7 @@ def api(monkeypatch):
 
 def test_users_are_imported_after_the_plan(caveau, api, tmp_path):
     (file := tmp_path / "users.yml").write_bytes(FILE.replace("\n", "\r\n").encode("utf-8-sig"))
-    assert "caveau auth enable userpass" in caveau("user", "import", str(file)).err
+    assert "Run: caveau auth enable" in caveau("user", "import", str(file)).err
     api.write("sys/auth/userpass", {"type": "userpass"})
     api.write("auth/userpass/users/owner", {"password": "mine"})
     api.write("identity/group", {"name": "admins", "policies": "admin"})
