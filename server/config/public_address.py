@@ -28,7 +28,7 @@ class PublicAddress(StoredRecord):
     url: str = ""
     other_names: tuple[str, ...] = ()
     metadata: Mapping[str, str] = field(default_factory=dict)
-    host_changes: int = later_field(0, ignorable=True)  # so that returning to a former host revives no login
+    instance: str = later_field("", ignorable=True)  # random for each new host, so that a former one revives no login
 
     @property
     def names(self) -> tuple[str, ...]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import secrets
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import field
 from functools import partial
@@ -86,7 +87,8 @@ class AddressRoutes(RouteGroup):
         names.pop(PublicAddress(url).names[0], None)
         metadata = dict(p.metadata) if "metadata" in p.given else old.metadata
         has_new_host = urlsplit(url).hostname != urlsplit(old.url or self.api_addr()).hostname
-        address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata, old.host_changes + has_new_host)
+        instance = secrets.token_hex(8) if has_new_host else old.instance
+        address = PublicAddress(url, tuple(names)[:_MAX_OTHER_NAMES], metadata, instance)
         if len(address.dump()) > _MAX_RECORD_BYTES:
             raise InvalidRequest(f"metadata is too large: these settings are limited to {_MAX_RECORD_BYTES} bytes")
         await self.forbid_machine_names(set(address.names).difference(old.names))

@@ -42,7 +42,7 @@ _SHARED_SERVICES: Services = {
     "identity": lambda s: _identity(s),
     "api_addr": lambda s: lambda: s.core.config.api_addr,
     "is_sealed": lambda s: lambda: s.core.sealed,
-    "host_changes": lambda s: lambda: s.core.public_address.value.host_changes,
+    "address_instance": lambda s: lambda: s.core.public_address.value.instance,
     "public_url": lambda s: lambda: s.core.public_address.value.url,
     "routing": lambda s: s.tenant.routing.table,
 }

@@ -316,8 +316,9 @@ def test_a_user_without_a_second_factor_is_told_what_the_application_needs(page,
         page.open(site.address)
         enter_password(page, name)
         page.wait_for_text("This application requires two-factor authentication or a passkey.")
-        page.click("Open my account")
-        page.wait_for_text("Current token")
+        assert page.run("return document.querySelector('a.button').href") == f"{home.address}/ui/#/account"
+        page.click("Log in again")
+        page.wait_for_text("Username")
     finally:
         home.api.write("identity/oidc/client/caddy", {"require_mfa": False})
 

@@ -70,8 +70,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
         if client.protected_address:
             browser_id, headers = await self.tokens.claim_browser(req)
             raw_code = code_prefix(browser_id) + raw_code
-            login_host = self.login_host(req, provider)
-            code = replace(code, browser_id=browser_id, login_host=login_host, host_changes=self.host_changes())
+            login_site = self.login_site(self.login_host(req, provider), provider)
+            code = replace(code, browser_id=browser_id, login_site=login_site)
         self.store_code(req, raw_code, code)
         return Response(data={"code": raw_code, "state": p.state, **issuer}, bare=True, headers=headers)
 
@@ -187,8 +187,8 @@ class AuthorizeRoutes(AssignmentRoutes, ProviderRoutes):
                 raise OAuthError("login_required", "this application requires a login with a second factor")
             raise _GateDenial(
                 _UNMET_REQUIREMENTS,
-                "this application requires two-factor authentication or a passkey. Set up one of them in your account, "
-                "and then open the application again",
+                "this application requires two-factor authentication or a passkey. Set that up in your account, "
+                "and then log in again here",
             )
 
     async def _validate_client(self, req: CoreRequest, p: AuthorizeParams) -> Client:

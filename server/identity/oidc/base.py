@@ -5,7 +5,6 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from typing import Annotated, Any
-from urllib.parse import urlsplit
 
 from ....common.errors import InvalidRequest, NeedsLeader, existing
 from ....framework import Field, NoParams, Params, Response, View, list_, read
@@ -17,6 +16,7 @@ from ...access.requests.routing import RoutingTable
 from ...mounts.route_groups import RouteGroup
 from ..store.records import Profile
 from ..store.store import IdentityStore
+from .protected_addresses import host_of
 from .records import OidcCollections, Provider
 from .session import ProviderTokens
 
@@ -61,7 +61,7 @@ class OidcEngine(RouteGroup):
     rotations: Schedule
     code_deletions: Schedule
     public_url: Callable[[], str]
-    host_changes: Callable[[], int]
+    address_instance: Callable[[], str]
     api_addr: Callable[[], str]
 
     def __post_init__(self) -> None:
@@ -108,7 +108,14 @@ class OidcEngine(RouteGroup):
 
     def login_host(self, req: CoreRequest, provider: Provider) -> str:
         """Return the host name at which browsers log in through a provider. Raises NeedsLeader, like ``oidc_url``."""
-        return urlsplit(self.oidc_url(req, provider.issuer, "")).hostname or ""
+        return host_of(provider.issuer or self.public_url() or self.oidc_url(req, "", ""))
+
+    def login_site(self, login_host: str, provider: Provider) -> str:
+        """Return a value that changes with the login host, and never returns to an earlier one.
+
+        It begins with ``@`` unless the host has been changed through the API since the upgrade from 0.11.0.
+        """
+        return f"{self.address_instance()}{provider.instance}@{login_host}"
 
     # Roles and clients that sign with a key
 

@@ -79,7 +79,7 @@ class ClientRoutes(KeyRoutes):
         if has_new_address:
             await self._check_host_is_free(req, p.name, client)
         # The host of a former address still gets its cookies. They must never work again, at any address.
-        if has_new_address or (old and client.require_mfa and not old.require_mfa):
+        if has_new_address or (old and protected_clients.is_stricter(client, old)):
             client = replace(client, instance=random_id())
             if old is not None and icon is None:  # The icon is stored with the instance.
                 icon = (await icon_field(req.storage, p.name, old)).get("icon")

@@ -40,8 +40,8 @@ async def warn_of_users_without_factor(engine: OidcEngine, req: CoreRequest, cli
     if names:
         more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
         warnings.append(
-            "These users have no authenticator app or passkey. Until they add one on their account page, anyone who "
-            f"knows their password can do so: {', '.join(sorted(names)[:_MAX_NAMED])}{more}."
+            "These users should add an authenticator app or a passkey on their account page now, because anyone who "
+            f"knows their password could add the first one: {', '.join(sorted(names)[:_MAX_NAMED])}{more}."
         )
     if len(ids) == _MAX_CHECKED_ENTITIES:
         warnings.append(f"Only {len(ids)} users were checked for a second factor. For the rest, run: caveau mfa list")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final
 from urllib.parse import urlsplit
 
@@ -11,6 +12,7 @@ CALLBACK_PATH: Final = "/.caveau/callback"
 PLAIN_PATH: Final = re.compile(r"(?=.{1,256}\Z)(?:/|(?:/[\w~-][\w.~-]*|/\.well-known)+/?)", re.ASCII)
 """A path that needs no quoting in any proxy's configuration, and is not one of the gate's own."""
 MAX_PUBLIC_PATHS: Final = 20
+_CACHE_SIZE: Final = 256  # The gate needs these results for each check.
 _LABEL: Final = re.compile(r"[a-z0-9_-]{1,63}")
 _PORT: Final = re.compile(r":\d+\Z")
 
@@ -19,10 +21,12 @@ def is_wildcard(address: str) -> bool:
     return address.startswith(WILDCARD)
 
 
+@lru_cache(_CACHE_SIZE)
 def host_of(address: str) -> str:
     return urlsplit(address).hostname or ""
 
 
+@lru_cache(_CACHE_SIZE)
 def origin_at(address: str, host: str) -> str:
     """Return the origin of an application at a visitor's host, or "" if its address does not cover that host.
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from dataclasses import replace
 from typing import Final
 from urllib.parse import urlsplit
@@ -35,12 +36,17 @@ def validate(client: Client) -> Client:
         raise InvalidRequest("a wildcard address cannot have public_paths: add an application for the one host")
     if len(client.public_paths) > MAX_PUBLIC_PATHS or not all(map(_is_public_path, client.public_paths)):
         raise InvalidRequest(
-            f"public_paths must have at most {MAX_PUBLIC_PATHS} entries, each an exact path such as /health, or a "
-            "prefix such as /api/*"
+            "each of public_paths must be an exact path such as /health, or a prefix such as /api/*, and there can be "
+            f"at most {MAX_PUBLIC_PATHS}"
         )
     if client.login_ttl and not _MIN_LOGIN_TTL_SECONDS <= client.login_ttl <= GATE_LOGIN_SECONDS:
         raise InvalidRequest("login_ttl must be between one minute and 30 days, or 0 for the default")
     return replace(client, protected_address=address)
+
+
+def is_stricter(new: Client, old: Client) -> bool:
+    """Return whether a change would not have allowed some of the existing logins."""
+    return new.require_mfa > old.require_mfa or (new.login_ttl or math.inf) < (old.login_ttl or math.inf)
 
 
 def _parse_address(text: str) -> str:

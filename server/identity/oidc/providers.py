@@ -10,11 +10,12 @@ from ....common.formats.redirect_uris import is_allowed_origin
 from ....framework import Field, Params, Response, delete, list_, read, update
 from ....framework.storage import ReadView
 from ...access.requests.request import CoreRequest
+from ...access.tokens.entry import random_id
 from . import template
 from .base import ISSUER_WARNING, Name, check_issuer, requested_changes
 from .clients import ClientRoutes
 from .parameters import CHALLENGE_METHODS, PROMPTS, RESPONSE_MODES
-from .records import ANY, Provider, Scope
+from .records import ANY, GATE_PROVIDER, Provider, Scope
 from .scopes import OPENID, STANDARD_SCOPES, ScopeRoutes
 from .signing import ALGORITHMS
 from .wellknown import CACHE_HEADERS, WellKnownRoutes
@@ -38,8 +39,11 @@ class ProviderRoutes(ClientRoutes, ScopeRoutes, WellKnownRoutes):
     @update("oidc/provider/{name}", exists="oidc_exists")
     async def write_oidc_provider(self, req: CoreRequest, p: ProviderParams) -> Response | None:
         """Create or update a provider."""
-        provider = replace(await self.oidc.providers.get(req.storage, p.name) or Provider(), **requested_changes(p))
+        old = await self.oidc.providers.get(req.storage, p.name) or Provider()
+        provider = replace(old, **requested_changes(p))
         check_issuer(provider.issuer)
+        if p.name == GATE_PROVIDER and provider.issuer != old.issuer:
+            provider = replace(provider, instance=random_id())
         for scope in provider.scopes_supported:
             if await self.oidc.scopes.get(req.storage, scope) is None:
                 raise InvalidRequest(f'scope "{scope}" does not exist')

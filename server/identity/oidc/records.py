@@ -140,7 +140,8 @@ class Client(Settings):
     )] = later_field(False)  # fmt: skip
     login_ttl: Annotated[int, Field(
         "For a protected application: how long after logging in to Caveau a user must do so again. With 0, a login to "
-        "the application lasts 30 days.", SECONDS, vault_check=no_problem,
+        "the application lasts 30 days. Shortening it ends the existing logins.",
+        SECONDS, vault_check=no_problem,
     )] = later_field(0)  # fmt: skip
     excluded_hosts: tuple[str, ...] = later_field(())  # the hosts of other applications under a wildcard address
     # A node can safely ignore the following fields, because it then issues and reveals less.
@@ -167,7 +168,7 @@ class Client(Settings):
         "than 64 characters is ignored with a warning.",
     )] = later_field("", ignorable=True)  # fmt: skip
     # Random if the client ID was chosen. It distinguishes the client from a deleted one that had the same ID.
-    # A protected application gets a new one with each new address, and when it begins to require MFA.
+    # A protected application gets a new one with each new address, and when its rules for logins become stricter.
     instance: str = later_field("", ignorable=True)
 
     @property
@@ -220,6 +221,7 @@ class Provider(Settings):
         tuple[str, ...], Field("IDs of the clients that may use the provider. Use * to allow all.")
     ] = ()
     scopes_supported: Annotated[tuple[str, ...], Field("Scopes that applications can request.")] = ()
+    instance: str = later_field("", ignorable=True)  # random for each new issuer
 
     def allows(self, client_id: str) -> bool:
         return ANY in self.allowed_client_ids or client_id in self.allowed_client_ids
@@ -249,8 +251,7 @@ class Code(Settings):
     is_delegated: bool = later_field(False, ignorable=True)  # the user's token is not a direct login
     has_mfa: bool = later_field(False, ignorable=True)  # as in ``RefreshGrant``
     browser_id: str = later_field("")  # for a protected application; see ``store/browsers.py``
-    login_host: str = later_field("", ignorable=True)  # as in ``RefreshGrant``
-    host_changes: int = later_field(0, ignorable=True)  # likewise
+    login_site: str = later_field("", ignorable=True)  # as in ``RefreshGrant``
 
 
 class OidcCollections:

@@ -56,8 +56,7 @@ class RefreshGrant(StoredRecord):
     # A node that does not know these fields can only revoke such a grant.
     protected_address: str = later_field("", ignorable=True)
     browser_id: str = later_field("", ignorable=True)  # see ``browsers.py``
-    login_host: str = later_field("", ignorable=True)  # the server's host, which has the cookie with that ID
-    host_changes: int = later_field(0, ignorable=True)  # as in ``PublicAddress``
+    login_site: str = later_field("", ignorable=True)  # where the cookie with that ID is, see ``OidcEngine``
     browser: str = later_field("", ignorable=True)  # as in ``TokenEntry``
 
 

@@ -36,7 +36,7 @@ export function ProtectionForm(props: { name: string; client: Client; onSaved: (
         />
         <Field
           label="Login duration"
-          hint="How long after logging in users must do so again, such as 12h. The default is 30 days."
+          hint="How long after logging in users must do so again, such as 12h. The default is 30 days. Shortening it ends all logins."
           {...draft.bind("login_ttl")}
         />
         {props.client.protected_address?.includes("*") ? null : (

@@ -57,7 +57,7 @@ export function ProxySnippets(props: { name: string; address: string; publicPath
           <Field
             label="Upstream"
             name="upstream"
-            hint="The URL at which the proxy reaches the application. Nobody else must be able to reach it."
+            hint="The URL at which only the proxy reaches the application. It is not stored, so enter it each time."
             placeholder="http://127.0.0.1:8080"
           />
         )}
@@ -77,7 +77,9 @@ export function ProxySnippets(props: { name: string; address: string; publicPath
               </Snippet>
             ) : null}
             <Snippet label={PROXIES[proxy].label} text={snippets[proxy]}>
-              {isWildcard ? "The first line says how to protect each host with this." : PROXIES[proxy].note}
+              {isWildcard
+                ? "Save this for the proxy, add what its first comment says to each host, and reload the proxy."
+                : PROXIES[proxy].note}
             </Snippet>
           </>
         )}

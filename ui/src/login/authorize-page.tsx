@@ -76,7 +76,7 @@ export function AuthorizePage({ request, reason, pendingMfa }: Props): JSX.Eleme
             {step.reason}
           </p>
           <div class="buttons">
-            <a class="button main" href={`${BASE_URL}/ui/#/account`}>
+            <a class="button main" href={`${BASE_URL}/ui/#/account`} target="_blank" rel="noreferrer">
               Open my account
             </a>
             <Button label="Log in again" onClick={() => proceed(requireLogin(request))} />

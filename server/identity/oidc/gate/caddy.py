@@ -18,8 +18,9 @@ def _directives(site: Site) -> list[str]:
     # with the same directive keep their order only if they all have a named matcher.
     always = "not vars caveau_never set"
     # The path matcher would ignore case and resolve "..", while the application gets the path as it was sent.
-    paths = "|".join(path.replace(".", r"\.") for path in site.public_paths)
-    is_protected = f"not vars_regexp {{http.request.orig_uri}} ^({paths})(\\?|$)" if paths else always
+    # In Caddy 2.11.1, vars_regexp would expand placeholders in the visitor's query, and read the files that they name.
+    paths = "|".join(path.replace(".", "[.]") for path in site.public_paths)
+    is_protected = f'not expression `{{http.request.orig_uri}}.matches("^({paths})([?]|$)")`' if paths else always
     # Debian's Caddy does not know the newer spelling, tls_trust_pool.
     transport = ["\ttransport http {", f"\t\ttls_trusted_ca_certs {site.ca_file}", "\t}"] if site.ca_file else []
     return [

@@ -71,7 +71,7 @@ class GateRoutes(TokenRoutes):
             return _page(403, problem)
         if headers["replaces-identity"] and is_public(headers["x-forwarded-uri"], client.public_paths):
             return Response(status=200, bare=True, headers=dict(_ANONYMOUS))
-        user = await self._logged_in_user(req, client, origin, login_host)
+        user = await self._logged_in_user(req, client, origin, self.login_site(login_host, provider))
         if user is None:
             if not _is_navigation(req):
                 return _page(401, "Log in first.")
@@ -105,7 +105,7 @@ class GateRoutes(TokenRoutes):
         return_url = origin + _return_path(query.get("state", ""))
         code = await self._take_gate_code(req, client, origin, query.get("code", ""), verifier)
         user = None if code is None else await self._user_of_code(req, code)
-        if code is None or user is None or self._has_moved(code, login_host):
+        if code is None or user is None or _has_moved(code, self.login_site(login_host, provider)):
             # For example, another tab has replaced the verifier. The login starts again.
             return _redirect(return_url)
         await self._check_assignment(req, client, user)
@@ -134,7 +134,7 @@ class GateRoutes(TokenRoutes):
             raise Unavailable("the application's client lacks authorization_code, or the default provider excludes it")
         return client, provider
 
-    async def _logged_in_user(self, req: CoreRequest, client: Client, origin: str, login_host: str) -> Profile | None:
+    async def _logged_in_user(self, req: CoreRequest, client: Client, origin: str, login_site: str) -> Profile | None:
         if (login := _login_in_cookie(req)) is None:
             return None
         entity_id, name = login
@@ -142,17 +142,11 @@ class GateRoutes(TokenRoutes):
         grant = await grants.get_cached(view, entity_id, name)
         if grant is None or not client.has_gate_login(grant) or grant.protected_address != origin:
             return None
-        if self.clock.time() >= min(grant.expire_time, _end_of_login(client, grant.auth_time)):
-            return None
-        if self._has_moved(grant, login_host):
+        if self.clock.time() >= grant.expire_time or _has_moved(grant, login_site):
             return None
         user = await self.enabled_profile(entity_id)
         is_current = user is not None and user.id == entity_id and await self.tokens.has_login(req, grant, user)
         return user if is_current else None
-
-    def _has_moved(self, login: Code | RefreshGrant, login_host: str) -> bool:
-        """Under another name, the server does not get the browser's ID, so a logout would miss this login."""
-        return login.host_changes != self.host_changes() or login.login_host not in ("", login_host)
 
     async def _check_assignment(self, req: CoreRequest, client: Client, user: Profile) -> None:
         """Raise PermissionDenied, which is audited with the user, unless the user may use the application now."""
@@ -218,15 +212,14 @@ class GateRoutes(TokenRoutes):
             alias_id=alias.id,
             auth_time=code.auth_time,
             creation_time=now,
-            expire_time=min(now + GATE_LOGIN_SECONDS, _end_of_login(client, code.auth_time)),
+            expire_time=min(now + GATE_LOGIN_SECONDS, code.auth_time + (client.login_ttl or math.inf)),
             rotation_time=now,
             rotation_key="",
             account=account,
             has_mfa=code.has_mfa,
             protected_address=origin,
             browser_id=code.browser_id,
-            login_host=code.login_host,
-            host_changes=code.host_changes,
+            login_site=code.login_site,
             browser=await self.tokens.browser_name(req, code),
         )
         if not await self.tokens.has_login(req, grant, user):
@@ -246,8 +239,9 @@ def _login_in_cookie(req: CoreRequest) -> tuple[str, str] | None:
     return match and (match[1], _grant_name(match[2]))
 
 
-def _end_of_login(client: Client, auth_time: int) -> float:
-    return auth_time + client.login_ttl if client.login_ttl else math.inf
+def _has_moved(login: Code | RefreshGrant, login_site: str) -> bool:
+    """Under another name, the server does not get the browser's ID, so a logout would miss this login."""
+    return login.login_site != login_site if login.login_site else not login_site.startswith("@")
 
 
 def _proxy_problem(req: CoreRequest, origin: str) -> str:

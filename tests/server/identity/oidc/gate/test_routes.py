@@ -678,3 +678,14 @@ async def test_a_page_of_a_former_address_gets_no_code(server, ann, origin, fiel
     query = dict(parse_qsl(urlsplit((await Visitor(ann.http).open()).headers["location"]).query))
     headers = {"origin": origin, "host": origin.removeprefix("https://")}
     assert field in (await ann.http.request("POST", f"/v1/{PROVIDER}/authorize", query, ann.token, **headers)).json
+
+
+@pytest.mark.parametrize("setting", ["address", "issuer"])
+async def test_a_detour_back_to_the_former_name_revives_no_login(server, ann, setting):
+    if setting == "issuer":
+        for issuer in ("https://new.example", ""):
+            await server.call("update", PROVIDER, {"issuer": issuer})
+    else:
+        await server.call("delete", "sys/config/address")
+        await server.call("update", "sys/config/address", {"address": "https://caveau.example"})
+    assert await ann.status() == 302

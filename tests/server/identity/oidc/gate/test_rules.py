@@ -160,7 +160,11 @@ async def test_the_warning_names_only_users_whom_the_caller_may_read(server):
 
 
 async def test_login_ttl_counts_from_the_login_to_the_server(server, http, ann):
+    await server.call("update", CLIENT, {"login_ttl": "20m"})
+    assert await ann.status() == 302
+    await ann.enter()
     await server.call("update", CLIENT, {"login_ttl": "30m"})
+    assert await ann.status() == 200
     server.clock.advance(20 * 60)
     later = await replace(ann, cookies={}, own_cookies={}).enter()
     server.clock.advance(10 * 60)
