@@ -20,6 +20,10 @@ _NAME_MISMATCH_CODES = 62, 64  # OpenSSL's, for a hostname and an IP address. Py
 _HTTP_STATUS = re.compile(r"\berror=(\d{3})(?:\d\d)?\b")  # ntfy appends two digits of its own, as in 40301.
 
 
+class Redirected(Exception):
+    """A service has redirected a request in a way that drops its body."""
+
+
 class Failure(logging.Handler):
     reason = "could not be reached, or rejected the message"
     """Completes a sentence that starts with the name of the service."""
@@ -33,7 +37,7 @@ class Failure(logging.Handler):
             if reason := _describe(error):
                 self.reason = reason
                 return
-            error = error.__context__
+            error = error.__cause__ or error.__context__
 
 
 @contextmanager
@@ -49,6 +53,8 @@ def capture_failure() -> Iterator[Failure]:
 
 def _describe(error: BaseException) -> str:
     match error:
+        case Redirected():
+            return "redirected the message, which would drop it: use its final URL, such as the one with TLS"
         case smtplib.SMTPAuthenticationError():
             return f"rejected the username or password (SMTP status {error.smtp_code})"
         case smtplib.SMTPResponseException():

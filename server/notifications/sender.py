@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any
 
 from ...common.text import decode_file_text
-from .failure import capture_failure
+from .failure import Redirected, capture_failure
 
 _FILE_SCHEME = "file://"
 
@@ -33,6 +33,7 @@ def _send(url: str, message: Mapping[str, str]) -> list[str]:
         return [f"it is a path, so it must start with {_FILE_SCHEME}"]
     from apprise import Apprise, AppriseAsset
 
+    _reject_redirects_that_drop_the_message()
     services = Apprise(asset=AppriseAsset(app_id="Caveau", app_desc="Caveau", image_url_mask="", image_url_logo=""))
     results = [] if services.add(url) else ["it is not a valid Apprise URL, such as ntfys://ntfy.sh/TOPIC"]
     if "body" not in message:
@@ -42,6 +43,17 @@ def _send(url: str, message: Mapping[str, str]) -> list[str]:
             is_sent = Apprise(service).notify(message["body"], message["title"], message["type"], body_format="text")
         results.append("" if is_sent else f"{service.service_name} {failure.reason}")
     return results
+
+
+def _reject_redirects_that_drop_the_message() -> None:
+    """After most redirects, Requests repeats a POST as a GET without its body, and any web page then means success."""
+    from requests import RequestException, Session
+
+    def rebuild_method(_: Session, request: Any, response: Any) -> None:
+        if request.body and response.status_code not in (307, 308):
+            raise RequestException from Redirected()
+
+    Session.rebuild_method = rebuild_method  # type: ignore[method-assign, assignment]
 
 
 def _accept_cas_without_key_usage() -> None:

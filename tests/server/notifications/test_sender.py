@@ -47,6 +47,30 @@ class Webhook(BaseHTTPRequestHandler):
         self.end_headers()
 
 
+class RedirectingWebhook(Webhook):
+    """Redirects /STATUS to a page that accepts any request."""
+
+    def do_POST(self):
+        self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        self.send_response(200 if self.path == "/page" else int(self.path[1:]))
+        self.send_header("Location", "/page")
+        self.end_headers()
+
+    def do_GET(self):
+        self.do_POST()
+
+
+@pytest.mark.slow
+@pytest.mark.filterwarnings("ignore::DeprecationWarning")
+def test_a_message_counts_as_sent_only_after_a_redirect_that_keeps_it(capsys):
+    with HTTPServer(("127.0.0.1", 0), RedirectingWebhook) as server, patch("requests.Session.rebuild_method"):
+        threading.Thread(target=server.serve_forever, args=(0.01,), daemon=True).start()
+        for status, keeps_it in ((301, False), (302, False), (303, False), (307, True), (308, True)):
+            is_sent, error = send(f"json://127.0.0.1:{server.server_port}/{status}", capsys)
+            assert (is_sent, "use its final URL" in error) == (keeps_it, not keeps_it), status
+        server.shutdown()
+
+
 @pytest.fixture
 def homemade_ca(tmp_path):
     """A TLS context for localhost, whose issuer ``ca.pem`` has no key usage. ``other.pem`` is unrelated."""
