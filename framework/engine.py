@@ -429,6 +429,8 @@ class Engine:
 
     def load(self, route: Route, captures: Mapping[str, str], data: Mapping[str, Any]) -> tuple[Params, list[str]]:
         """Parse the parameters of a request to ``route``, and return them with any warnings."""
+        if route.op == "patch":
+            route.params.reject_ignored_nulls(data)
         params, warnings = route.params.load(data, captures)
         if warnings:  # Each unknown field causes one.
             reject_misspelled_restrictions(params, data)

@@ -231,6 +231,13 @@ class Params:
         return raw is None and spec.wire in _DURATIONS and not cls.null_resets
 
     @classmethod
+    def reject_ignored_nulls(cls, body: Mapping[str, Any]) -> None:
+        """Raise InvalidRequest for a null that ``load`` would ignore, although a merge patch means to clear a field."""
+        for key, raw in body.items():
+            if (spec := cls._specs_by_key.get(key)) is not None and cls._ignores_null(spec, raw):
+                raise InvalidRequest(f"{key} cannot be null in a patch: send its new value, such as 0, or omit it")
+
+    @classmethod
     def load(cls, body: Mapping[str, Any], captures: Mapping[str, str]) -> tuple[Self, list[str]]:
         """Parse the parameters of a request. Returns them and warnings about them. Raises InvalidRequest.
 

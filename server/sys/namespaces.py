@@ -103,7 +103,8 @@ class NamespaceRoutes(RouteGroup):
         changes = p.custom_metadata
         if not all(value is None or isinstance(value, str) for value in changes.values()):
             raise InvalidRequest("metadata patch can only have string or null values")
-        merged = {**(await namespaces.tree.stored(root_view(req), child)).custom_metadata, **changes}
+        old = (await namespaces.tree.stored(root_view(req), child)).custom_metadata
+        merged = {} if req.data.get("custom_metadata", {}) is None else {**old, **changes}
         metadata = _validate_metadata({name: value for name, value in merged.items() if value is not None})
         return _format_namespace(await namespaces.tree.update(root_view(req), child, custom_metadata=metadata))
 

@@ -169,6 +169,8 @@ class PolicyRoutes(RouteGroup):
         if stored is None:
             raise InvalidRequest("policy not found")
         text = decode_text(p.policy) or stored.text
+        if req.data.get("expiration", "") is None and "ttl" not in p.given:
+            p.expiration = inf
         policy = await self.policies.put(
             root_view(req), p.name, text, cas=p.cas, **_policy_settings(self.clock.time(), p, stored)
         )

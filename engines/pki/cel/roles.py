@@ -91,7 +91,7 @@ class CelRoutes(CelEngine, IssuanceBase):
         stored = await self.cel_role(req.storage, p.name)
         if stored is None:
             raise InvalidRequest("Unable to fetch cel role entry to patch")
-        p.cel_program = stored | p.cel_program
+        p.cel_program = {} if req.data.get("cel_program", {}) is None else stored | p.cel_program
         return await self.write_cel_role(req, p)
 
     @delete("cel/roles/{name}", loses="nothing", not_in_vault=True)

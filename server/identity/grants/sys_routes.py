@@ -114,7 +114,7 @@ class GrantRoutes(RouteGroup):
 
         This requires the same capabilities as replacing all grants.
         """
-        return await self._update_grants(req, p, keep_others=True)
+        return await self._update_grants(req, p, keep_others=req.data.get("grants") is not None)
 
     @delete(*_GRANT_PATHS, loses="nothing", restricts=True, **_ROUTE_OPTIONS)
     async def delete_grants(self, req: CoreRequest, p: HolderParams) -> None:
