@@ -11,8 +11,9 @@
 #   docker compose --profile postgresql up -d server1 server2 server3
 # Initialize them once with "docker compose exec server1 caveau operator init".
 x-caveau: &caveau
-  build: .
+  # Only one service of each profile builds the image, because concurrent builds of one tag can fail.
   image: caveau
+  pull_policy: never
   restart: unless-stopped
   init: true
   user: "65532:65532"
@@ -39,8 +40,8 @@ services:
   # backups, because anyone who has both can read every secret. Only a new server adopts a recovery key, so none is
   # added to the keys of an existing one.
   keys: &setup
-    build: .
     image: caveau
+    pull_policy: never
     restart: "no"
     user: "65532:65532"
     entrypoint: [/bin/sh, -ec]
@@ -63,6 +64,7 @@ services:
 
   caveau:
     <<: *caveau
+    build: .
     depends_on:
       keys:
         condition: service_completed_successfully
@@ -75,6 +77,7 @@ services:
 
   node1:
     <<: *caveau
+    build: .
     profiles: [cluster]
     environment:
       <<: *home
@@ -127,6 +130,7 @@ services:
   # Creates only the unseal key, because "operator init" prints the recovery keys of these servers.
   server-keys:
     <<: *setup
+    build: .
     profiles: [postgresql]
     command:
       - |

@@ -11,6 +11,10 @@ Data = dict[str, Any]
 _TOTP_KEYS = "identity/mfa/totp"
 
 
+class ExternalKey(Exception):
+    """A CA's key is not in the storage."""
+
+
 async def read_as_vault(read: Callable[[str], Awaitable[Data]], path: str) -> Data:
     """Return the entry that Vault's storage would have at ``path``, built from Caveau's storage.
 
@@ -56,7 +60,7 @@ def _find_by_id(items: list[Data], id: str) -> Data:
 
 
 def _to_pem(key: str) -> str:
-    """Convert a base64 PKCS #8 private key to PEM. Raises KeyError if it is empty because it is stored externally."""
+    """Convert a base64 PKCS #8 private key to PEM. Raises ExternalKey if it is empty."""
     if not key:
-        raise KeyError("private_key")
+        raise ExternalKey("its private key is in an external key service, which does not release it")
     return "\n".join(["-----BEGIN PRIVATE KEY-----", *wrap(key, 64), "-----END PRIVATE KEY-----", ""])

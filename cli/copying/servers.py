@@ -16,7 +16,7 @@ from ...server.apply.owned import list_names
 from .. import values
 from ..http_api import HttpApi
 from . import dropped
-from .caveau_storage import read_as_vault, to_caveau_prefix
+from .caveau_storage import ExternalKey, read_as_vault, to_caveau_prefix
 from .owner import Owner
 
 UUID = r"[0-9a-f]{8}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{4}-[0-9a-f]{12}"
@@ -353,7 +353,7 @@ class ServerPair:
         """
         try:
             yield
-        except (ApiError, NotCopied) as e:
+        except (ApiError, NotCopied, ExternalKey) as e:
             if isinstance(e, ApiError) and not e.status:  # there was no response, so further requests would fail too
                 raise
             self.report(path, str(e))

@@ -91,8 +91,8 @@ class GoogleConfig(AutomatedRotation):
         return data
 
     def url(self, service: str) -> str:
-        """Return the base URL of a service: its custom endpoint, or Google's default."""
-        url = self.custom_endpoint.get(service) or default_url(service)
+        """Return the base URL of a service: its custom endpoint, or Google's default. A region may follow a dot."""
+        url = self.custom_endpoint.get(service.partition(".")[0]) or default_url(service)
         return (url if "://" in url else f"https://{url}").rstrip("/")
 
     @property

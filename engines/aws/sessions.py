@@ -105,4 +105,9 @@ def _merge_policies(documents: Iterable[str]) -> str:
         except ValueError, TypeError, LookupError:
             raise AwsError("an IAM policy document is not a JSON object with a Statement element", status=400) from None
         statements += statement if isinstance(statement, list) else [statement]
+    # IAM rejects a repeated Sid, which is only a label.
+    statements = [
+        {key: value for key, value in each.items() if key != "Sid"} if isinstance(each, dict) else each
+        for each in statements
+    ]
     return dumps({"Version": _POLICY_LANGUAGE_VERSION, "Statement": statements}).decode()

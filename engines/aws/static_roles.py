@@ -11,7 +11,7 @@ from ...clouds.aws.api import AssumedRole, AwsApi, AwsError
 from ...clouds.aws.arn import Principal
 from ...clouds.lost_keys import was_created_around
 from ...common.clock import rfc3339
-from ...common.errors import CaveauError, InvalidRequest, existing
+from ...common.errors import CaveauError, InvalidRequest, ServiceFailed, existing
 from ...common.records import record_class
 from ...framework import Context, Field, Intent, Request, delete, list_, read, recover, update
 from ...framework.concurrency.tasks import NamedLocks
@@ -30,6 +30,7 @@ _SCHEDULE_PREFIX = "static/"
 _CREATION_PREFIX = "static-creation/"
 _ROTATE_EVENT = "aws/rotate"
 _MIN_ROTATION_PERIOD_SECONDS = 60
+_CONSISTENCY_SECONDS = 60  # For a while, IAM can report a new key as missing, although it works.
 _MAX_ACCESS_KEYS = 2  # the limit per IAM user
 
 
@@ -37,7 +38,7 @@ _MAX_ACCESS_KEYS = 2  # the limit per IAM user
 class StaticRole(Schedule):
     """A stored static role. ``id`` is the user's unique ID, and ``due`` the next rotation, in seconds since the
     epoch. ``previous_key`` is the ID of the key that was issued before ``access_key``, and is still valid.
-    ``account`` is the user's AWS account at the last rotation.
+    ``account`` is the user's AWS account at the last rotation, and ``rotated`` the time of that.
     """
 
     username: Annotated[str, Field("An existing IAM user.", form_required=True)] = ""
@@ -51,6 +52,7 @@ class StaticRole(Schedule):
     due: float = 0.0
     previous_key: str = later_field("", ignorable=True)
     account: str = later_field("", ignorable=True)
+    rotated: float = later_field(0.0, ignorable=True)
 
     @property
     def assumed(self) -> AssumedRole | None:
@@ -160,6 +162,8 @@ class StaticRoleRoutes(ConfigRoutes):
             api = await self.system.transact(self.api)
             keys = [key for key in (role.previous_key, role.access_key) if key not in ("", api.config.access_key)]
             missing = [key for key in keys if not await delete_access_key(api, role.username, key, role.assumed)]
+            if role.access_key in missing and 0 <= self.clock.time() - role.rotated < _CONSISTENCY_SECONDS:
+                raise ServiceFailed("AWS may not show the new access key yet: try again in a minute", temporary=True)
             if missing and role.account and not role.assumed and await users.own_account(api) not in ("", role.account):
                 await self.system.report_unconfirmed(
                     self.context.mount_point + req.path,
@@ -240,6 +244,7 @@ class StaticRoleRoutes(ConfigRoutes):
                     role,
                     id=id,
                     account=account,
+                    rotated=self.clock.time(),
                     access_key=new_key.key_id,
                     secret_key=new_key.secret,
                     previous_key=role.access_key,

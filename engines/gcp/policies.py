@@ -72,7 +72,7 @@ async def _read_policy(google: GoogleClient, resource: Resource) -> dict[str, An
     if resource.is_dataset:
         return await google.request("GET", resource.service, resource.path, {"accessPolicyVersion": "3"})
     method, path, query, body = resource.get_policy_request
-    return await google.request(method, resource.service, path, query, body)
+    return await google.request(method, resource.endpoint, path, query, body)
 
 
 async def _write_policy(google: GoogleClient, resource: Resource, policy: Mapping[str, Any]) -> None:
@@ -86,7 +86,7 @@ async def _write_policy(google: GoogleClient, resource: Resource, policy: Mappin
         return
     method, path = resource.set_policy_request
     body = dict(policy) if resource.service == "storage" else {"policy": policy}
-    await google.request(method, resource.service, path, body=body, fresh=True)
+    await google.request(method, resource.endpoint, path, body=body, fresh=True)
 
 
 def with_roles(policy: Mapping[str, Any], email: str, add: Collection[str], remove: Collection[str]) -> dict[str, Any]:

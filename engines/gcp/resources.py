@@ -31,8 +31,7 @@ _TYPES: Final[Mapping[str, str]] = {
     " projects/regions/resourcePolicies projects/regions/subnetworks projects/zones/disks projects/zones/instances"
     " projects/zones/nodeGroups projects/zones/reservations",
     "containeranalysis": "projects/notes projects/occurrences",
-    "datacatalog": "projects/locations/entryGroups projects/locations/tagTemplates projects/locations/taxonomies"
-    " projects/locations/taxonomies/policyTags",
+    "datacatalog": "projects/locations/taxonomies projects/locations/taxonomies/policyTags",
     "dataproc": "projects/locations/autoscalingPolicies projects/locations/workflowTemplates"
     " projects/regions/autoscalingPolicies projects/regions/clusters projects/regions/jobs projects/regions/operations"
     " projects/regions/workflowTemplates",
@@ -69,6 +68,7 @@ _URL = re.compile(r"(https?:)?//")
 _HOST = re.compile(r"([a-z][a-z0-9-]*)\.googleapis\.com")
 _TYPE = re.compile(r"[A-Za-z]\w*", re.ASCII)
 _VERSION = re.compile(r"v\d\w*|alpha|beta")
+_REGIONAL_SECRET = re.compile(r"/\w+/projects/[^/]+/locations/(?!global/)([a-z0-9-]{1,63})/")
 _MAX_NAME_LENGTH = 2048
 
 
@@ -79,6 +79,12 @@ class Resource:
     name: str
     service: str
     path: str
+
+    @property
+    def endpoint(self) -> str:
+        """The service, with the region if the resource is available only at a regional host."""
+        region = _REGIONAL_SECRET.match(self.path) if self.service == "secretmanager" else None
+        return f"{self.service}.{region[1]}.rep" if region else self.service
 
     @property
     def is_dataset(self) -> bool:

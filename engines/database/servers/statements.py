@@ -122,10 +122,12 @@ def fill_placeholders(
         if value is None:
             return placeholder[0]
         if not _SAFE_VALUE.fullmatch(value) or _COMMENT.match(value):
-            raise InvalidRequest(
-                f"the {placeholder[1]} contains special characters: in the statement, put {placeholder[0]} on its own "
-                "or in its own quotes, not inside a longer string"
-            )
+            advice = f"put {placeholder[0]} on its own or in its own quotes, not inside a longer string"
+            if nested and _SPECIAL_IN_STRINGS.search(value):  # no quotes can help
+                advice = f"use {placeholder[0]} only outside of a function body, or choose another {placeholder[1]}"
+            elif nested:
+                advice = f"put {placeholder[0]} in its own quotes, which it needs inside a function body"
+            raise InvalidRequest(f"the {placeholder[1]} contains special characters: in the statement, {advice}")
         return value
 
     return dialect.pieces.sub(replace_piece, statement)

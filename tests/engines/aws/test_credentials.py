@@ -289,3 +289,13 @@ async def test_a_user_is_deleted_if_the_response_to_its_creation_is_lost(engine)
         await engine("read", "creds/web")
     await engine.recovered()
     assert not engine.users()
+
+
+async def test_merged_policies_have_no_repeated_statement_id(engine):
+    labelled = json.dumps(POLICY | {"Statement": [statement | {"Sid": "a"} for statement in POLICY["Statement"]]})
+    engine.amazon.iam.create_group("labelled")
+    engine.amazon.iam.put_group_policy("labelled", "a", labelled)
+    role = {"credential_type": "federation_token", "policy_document": labelled, "iam_groups": "labelled"}
+    await engine("update", "roles/fed", role)
+    await engine("read", "sts/fed")
+    assert json.loads(engine.iam.asked[-1]["Policy"])["Statement"] == POLICY["Statement"] * 2

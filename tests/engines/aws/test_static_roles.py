@@ -129,6 +129,21 @@ async def test_deleting_a_role_keeps_a_key_that_it_did_not_create(engine, user):
     assert access_key_ids(engine) == foreign
 
 
+@pytest.mark.parametrize("is_gone", [False, True])
+async def test_a_role_stays_until_iam_would_show_its_new_key(engine, user, is_gone):
+    foreign = access_key_ids(engine)
+    await engine("update", "static-roles/app", username=user, rotation_period="1h")
+    engine.iam.refuse = lambda action: (404, "NoSuchEntity") if action == "DeleteAccessKey" else None
+    with pytest.raises(InvalidRequest, match="try again"):
+        await engine("delete", "static-roles/app")
+    if is_gone:
+        engine.server.clock.advance(60)
+    else:
+        engine.iam.refuse = lambda _: None
+    await engine("delete", "static-roles/app")
+    assert is_gone or access_key_ids(engine) == foreign
+
+
 async def test_the_access_key_of_the_mount_is_never_deleted(engine):
     await engine("update", "static-roles/own", username="caveau", rotation_period="1h")
     first = await engine("read", "static-creds/own")

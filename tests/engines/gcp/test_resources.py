@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from caveau.clouds.gcp.config import GoogleConfig
 from caveau.common.errors import InvalidRequest
 from caveau.engines.gcp.resources import parse
 from caveau.tests.auth.google import WEB
@@ -107,3 +108,17 @@ async def test_concurrent_policy_changes_are_kept(server, cloud):
     cloud.google.watch = interfere
     await bind(server, **{"projects/shop": "roles/browser"})
     assert cloud.members(PROJECT, "roles/browser") == ["user:bob@example.com", MEMBER]
+
+
+@pytest.mark.parametrize(
+    ("location", "host"),
+    [
+        ("locations/europe-west3/", "secretmanager.europe-west3.rep"),
+        ("", "secretmanager"),
+        ("locations/a.b/", "secretmanager"),
+    ],
+)
+def test_a_regional_secret_is_at_its_regions_host(location, host):
+    endpoint = parse(f"projects/shop/{location}secrets/db").endpoint
+    assert GoogleConfig().url(endpoint) == f"https://{host}.googleapis.com"
+    assert GoogleConfig(custom_endpoint={"secretmanager": "proxy.example"}).url(endpoint) == "https://proxy.example"

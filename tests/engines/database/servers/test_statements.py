@@ -66,7 +66,7 @@ def test_statements_may_be_encoded_or_in_lists(given, plain):
     ],
 )
 def test_special_characters_are_rejected_where_no_quoting_is_safe(statement):
-    with pytest.raises(InvalidRequest, match="on its own or in its own quotes"):
+    with pytest.raises(InvalidRequest, match="contains special characters"):
         fill_placeholders(statement, VALUES)
     for name in ("v-web-1", "v-root-billing--1"):  # the second is generated for the role billing-rw
         assert name in fill_placeholders(statement, {"name": name})
@@ -84,7 +84,7 @@ def test_special_characters_are_rejected_where_no_quoting_is_safe(statement):
 def test_statements_in_strings_are_quoted_for_their_context(statement, filled):
     assert fill_placeholders(statement, VALUES) == filled
     for name in ("a$$b", "a$a$b", "a\\b", "a\nb"):  # these could end the string, or be special in another language
-        with pytest.raises(InvalidRequest, match="in its own quotes"):
+        with pytest.raises(InvalidRequest, match="contains special characters"):
             fill_placeholders(statement, {"name": name, "password": name})
 
 
@@ -151,3 +151,8 @@ def test_truncated_password_is_redacted():
         assert redact_secret(text, "it's a secret") == "near '...' at"
     assert redact_secret("it is wrong", "it is") == "... wrong"
     assert redact_secret("a message", "") == "a message"
+
+
+def test_the_advice_does_not_ask_for_quotes_where_they_cannot_help():
+    with pytest.raises(InvalidRequest, match="only outside of a function body"):
+        fill_placeholders("DO $$ x '{{password}}' $$", {"password": "a$$b"})
