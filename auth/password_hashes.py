@@ -9,36 +9,44 @@ from concurrent.futures import ThreadPoolExecutor
 from functools import cache
 from typing import Final
 
-import bcrypt
-
-MAX_BCRYPT_BYTES: Final = 72
+MAX_PASSWORD_BYTES: Final = 72
 BCRYPT_COST = 10
 DUMMY_HASH = "$2b$10$EBl2SLv.Kv875K0mEdZU2eq5vUAxM0TbEPzZje9SaGt5erXCeVqaG"  # of an unknown password
 
 
-def is_argon2(hashed: str) -> bool:
+def should_rehash(hashed: str) -> bool:
+    """Return whether a hash is an imported one that may take much more time and memory than those of the server."""
     return hashed.startswith("$argon2")
 
 
-async def new_hash(password: bytes) -> str:
-    """Return a bcrypt hash of a password that has at most ``MAX_BCRYPT_BYTES``."""
-    loop = asyncio.get_running_loop()
-    return (
-        await loop.run_in_executor(_bcrypt_threads(), bcrypt.hashpw, password, bcrypt.gensalt(BCRYPT_COST))
-    ).decode()
+async def hash_password(password: bytes) -> str:
+    """Return a bcrypt hash of a password that has at most ``MAX_PASSWORD_BYTES``."""
+    return await asyncio.get_running_loop().run_in_executor(_bcrypt_threads(), _hash_with_bcrypt, password)
 
 
-async def verify(candidates: Sequence[bytes], hashed: str) -> bool:
-    """Return whether any of the passwords matches a hash. bcrypt covers only their first 72 bytes."""
-    threads, matches = (
-        (_argon2_thread(), _matches_argon2) if is_argon2(hashed) else (_bcrypt_threads(), _matches_bcrypt)
+async def verify_password(candidates: Sequence[bytes], hashed: str) -> bool:
+    """Return whether any of the passwords matches a hash. bcrypt covers only their first 72 bytes.
+
+    For an unknown user, pass an empty hash, which takes the same time and matches nothing.
+    """
+    is_argon2 = should_rehash(hashed)
+    matches = _matches_argon2 if is_argon2 else _matches_bcrypt
+    return await asyncio.get_running_loop().run_in_executor(
+        _argon2_thread() if is_argon2 else _bcrypt_threads(),
+        lambda: any(matches(candidate, hashed or DUMMY_HASH) for candidate in candidates) and bool(hashed),
     )
-    loop = asyncio.get_running_loop()
-    return await loop.run_in_executor(threads, lambda: any(matches(candidate, hashed) for candidate in candidates))
+
+
+def _hash_with_bcrypt(password: bytes) -> str:
+    import bcrypt  # Other auth methods import this module through the SDK.
+
+    return bcrypt.hashpw(password, bcrypt.gensalt(BCRYPT_COST)).decode()
 
 
 def _matches_bcrypt(password: bytes, hashed: str) -> bool:
-    return bcrypt.checkpw(password[:MAX_BCRYPT_BYTES], hashed.encode())
+    import bcrypt
+
+    return bcrypt.checkpw(password[:MAX_PASSWORD_BYTES], hashed.encode())
 
 
 def _matches_argon2(password: bytes, hashed: str) -> bool:

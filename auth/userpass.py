@@ -8,10 +8,9 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import field, replace
 from typing import Annotated, Any
 
-from ..common.formats.password_hashes import hash_problem
-from . import password_hashes
 from .sdk import (
     LOWER_NAME,
+    MAX_PASSWORD_BYTES,
     Auth,
     Engine,
     Field,
@@ -33,6 +32,8 @@ from .sdk import (
     dataclass,
     delete,
     existing,
+    hash_password,
+    hash_problem,
     is_compared_with_vault,
     is_same_account,
     later_field,
@@ -40,9 +41,11 @@ from .sdk import (
     list_response,
     new_uid,
     read,
+    should_rehash,
     token_uid,
     update,
     vault_would_reject,
+    verify_password,
 )
 
 _INVALID_CREDENTIALS_MESSAGE = "invalid username or password"
@@ -196,9 +199,8 @@ class Userpass(Engine):
     async def login(self, req: Request, p: Password) -> Response:
         """Log in with a username and password."""
         user, secret = await self._authenticate(req, p), _encode_password(_strip_newline(p.password))
-        # An imported hash may take much more time and memory than ours.
-        if password_hashes.is_argon2(user.hash) and len(secret) <= password_hashes.MAX_BCRYPT_BYTES:
-            hashed = await password_hashes.new_hash(secret)
+        if should_rehash(user.hash) and len(secret) <= MAX_PASSWORD_BYTES:
+            hashed = await hash_password(secret)
             self._store_user(req, p, replace(user, hash=hashed, replaced_hash=_digest(user.hash)))
         return await _login_response(req, p.username, user)
 
@@ -284,7 +286,7 @@ class Userpass(Engine):
         if not p.password:
             raise InvalidRequest("missing password")
         user = await self._get_user(req.storage, p.username)
-        if not await _verify_password(p.password, user.hash if user else password_hashes.DUMMY_HASH) or user is None:
+        if not await _verify_password(p.password, user.hash if user else "") or user is None:
             raise InvalidCredentials(error_message, known=user is not None)
         if _has_newline(p.password) != (user.hash in _hashes_of_passwords_with_newline):
             vault_would_reject("the password differs from the one that was set in its trailing newline")
@@ -357,9 +359,9 @@ async def resolve_password_hash(p: NewPassword) -> str:
     secret = _encode_password(_strip_newline(p.password))
     if not secret:
         raise InvalidRequest("must provide either password or password_hash")
-    if len(secret) > (limit := password_hashes.MAX_BCRYPT_BYTES):
-        raise InvalidRequest(f"the password has more than {limit} bytes, which is the limit of bcrypt")
-    new_hash = await password_hashes.new_hash(secret)
+    if len(secret) > MAX_PASSWORD_BYTES:
+        raise InvalidRequest(f"the password has more than {MAX_PASSWORD_BYTES} bytes, which is the limit of bcrypt")
+    new_hash = await hash_password(secret)
     if is_compared_with_vault() and _has_newline(p.password):
         _hashes_of_passwords_with_newline.add(new_hash)
     return new_hash
@@ -369,7 +371,7 @@ async def _verify_password(password: str, hashed: str) -> bool:
     """Try a password with and without its trailing newline, since a hash from another system or an earlier version may
     include it."""
     candidates = dict.fromkeys((_strip_newline(password), password))
-    return await password_hashes.verify([_encode_password(candidate) for candidate in candidates], hashed)
+    return await verify_password([_encode_password(candidate) for candidate in candidates], hashed)
 
 
 def _has_newline(password: str) -> bool:
