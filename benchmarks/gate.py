@@ -19,7 +19,7 @@ from servers import CAVEAU, Server
 
 TARGET = 2.0
 APPLICATIONS = 100
-GATE = "/gate/app/@app.example"
+GATE = "/gate/app/@?host=app.example"
 FORWARDED = {"X-Forwarded-Method": "GET", "X-Forwarded-Uri": "/"}
 
 

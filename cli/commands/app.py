@@ -18,6 +18,7 @@ _CLIENTS = "identity/oidc/client"
 _EVERYONE = "allow_all"
 _ONLY_NEW = {"If-None-Match": "*"}
 _OIDC_DEFAULTS = {"standard_scopes": True, "id_token_ttl": "1h", "access_token_ttl": "1h"}
+_OLD_SERVER_MESSAGE = "The active server does not know -require-mfa and -login-ttl. Upgrade it first."
 _NANOSECONDS_PER_SECOND = 10**9
 _PLACES = {
     "caddy": "Add this to your Caddyfile, and reload Caddy.",
@@ -47,6 +48,9 @@ def add(run: Invocation) -> int:
             if group_ids:
                 _remove_assignment(client, name)
             raise
+        if not _has_restrictions(client, name, settings):
+            remove(run)
+            raise CommandError(_OLD_SERVER_MESSAGE)
     _note(f"Success! Added the application {name}.")
     return show(run)
 
@@ -64,6 +68,8 @@ def update(run: Invocation) -> int:
             raise CommandError(f"That would also change who may use {', '.join(others)}, with the same assignment.")
         # The rules come first, so that new users are never admitted under the old ones.
         response = client.write(_path(name), settings) if settings else None
+        if not _has_restrictions(client, name, settings):
+            raise CommandError(_OLD_SERVER_MESSAGE)
         if group_ids:
             client.write(_assignment_path(name), {"group_ids": group_ids, "entity_ids": []})
         if group_ids or is_open:
@@ -194,6 +200,11 @@ def _describe_users(client: Client, assignments: list[str]) -> str:
 
 def _clients(client: Client) -> dict[str, dict[str, Any]]:
     return dict(((client.list(_CLIENTS) or {}).get("data") or {}).get("key_info") or {})
+
+
+def _has_restrictions(client: Client, name: str, settings: dict[str, Any]) -> bool:
+    """Return whether the server has stored the restrictions. Release 0.11.0 ignores them with a warning."""
+    return all(key in _read(client, name) for key in ("require_mfa", "login_ttl") if settings.get(key))
 
 
 def _read(client: Client, name: str) -> dict[str, Any]:

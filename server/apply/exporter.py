@@ -44,7 +44,7 @@ _EXPLICIT_MAPPING_FIELDS: Final[Data] = {"groups": [], "policies": [], "value": 
 _EXPLICIT_IDENTITY_FIELDS: Final[Data] = {
     "auth_method_accessors": [], "auth_method_types": [], "custom_metadata": {}, "disabled": False, "entity_ids": [],
     "group_ids": [], "identity_entity_ids": [], "identity_group_ids": [], "member_entity_ids": [],
-    "member_group_ids": [], "metadata": {}, "policies": [],
+    "member_group_ids": [], "metadata": {}, "policies": [], "public_paths": [],
 }  # fmt: skip
 """Fields that decide who has which access, with their empty values. They are exported even then, because ``apply``
 leaves an omitted field unchanged, so a second export could not remove a user's last policy.

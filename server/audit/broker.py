@@ -20,7 +20,7 @@ from ...framework.metrics import Metrics, Timing
 from .channel import WriteGroup
 from .device import UnusableDevice
 from .devices import Devices
-from .record import Record
+from .record import Record, is_accountable
 from .refusals import Refusals
 
 if TYPE_CHECKING:
@@ -108,12 +108,13 @@ class Broker(Devices):
         return response
 
     async def _write_failure(self, record: Record, tenant: Tenant) -> None:
-        if record.token is None and record.request.token:
+        token = record.token
+        if token is None and record.request.token:  # The request may have failed before its token was looked up.
             with suppress(CaveauError):
-                record.has_unused_token = await tenant.tokens.lookup(tenant.store, record.request.token) is not None
+                token = await tenant.tokens.lookup(tenant.store, record.request.token)
         if self._refusals is None and not self.closed:
             self._refusals = Refusals(partial(self.record_without_response, tenant))
-        if self._refusals is None or not self._refusals.summarizes(record):
+        if is_accountable(token) or self._refusals is None or not self._refusals.summarizes(record):
             await self.write_and_wait(record)
         elif self.on_completed is not None:
             record.resolve_mount()

@@ -15,6 +15,7 @@ from ...common.errors import (
 )
 from ...common.records import record_class
 from ...framework import Response
+from ..access.requests.wrapping import WRAPPING_POLICY
 
 if TYPE_CHECKING:
     from ...common.clock import Clock
@@ -50,6 +51,10 @@ class Frame:
     plain_response_keys: frozenset[str]
 
 
+def is_accountable(token: TokenEntry | None) -> bool:
+    return token is not None and token.policies != (WRAPPING_POLICY,)
+
+
 class Recorder(Protocol):
     """The part of the audit broker that a record uses to get its entries written."""
 
@@ -75,7 +80,6 @@ class Record:
     _mount_resolved: bool = False  # whether the mount and the namespace have been resolved
     mount: Mount | None = None
     token: TokenEntry | None = None
-    has_unused_token: bool = False  # whether it failed early, although its token exists
     decision: Decision | None = None
     started_at: float = 0.0  # when the handler started, in seconds since the epoch
     response: Response | None = None
@@ -187,9 +191,12 @@ class Record:
 
     @property
     def is_anonymous(self) -> bool:
-        """Whether the request has no token that is known to be valid. The server's own requests need none."""
-        has_token = self.has_unused_token or (self.token is not None and self.request.token)
-        return not (has_token or self.request.from_config)
+        """Whether no policies were applied to the request, or only those of a wrapping token, which anyone can get.
+
+        The server's own requests need no token.
+        """
+        has_policies = self.decision is not None and self.request.token and is_accountable(self.token)
+        return not (has_policies or self.request.from_config)
 
     @property
     def ended(self) -> bool:

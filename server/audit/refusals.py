@@ -22,13 +22,12 @@ class Refusals:
         self._summaries = {key: FloodSummary(partial(_report, write, key), burst) for key, burst in _BURSTS.items()}
 
     def summarizes(self, record: Record) -> bool:
-        """Return whether a failed request was counted for a summary, in place of its own entries.
+        """Return whether a stranger's failed request was counted for a summary, in place of its own entries.
 
         A login that is checked, like any other change, has had its request entry written before that.
         """
         request = record.request
-        is_stranger = record.is_anonymous and record.token is None  # The gate identifies a user without a token.
-        if record.request_groups is not None or not is_stranger or request.parent is not None:
+        if record.request_groups is not None or request.parent is not None or request.from_config:
             return False
         return not self._summaries[request.login_listener].admit(request.remote_address)
 

@@ -106,8 +106,11 @@ class AddressRoutes(RouteGroup):
     @delete("config/address", sudo=True, not_in_vault=True)
     async def delete_address(self, req: CoreRequest, p: NoParams) -> None:
         """Delete the public address. OIDC issuers then follow api_addr, and passkeys and ACME need their own URLs."""
-        self.area.of(req).delete(ADDRESS_KEY)
-        req.on_commit(lambda: self._use_address(PublicAddress()))
+        address = PublicAddress(
+            instance=secrets.token_hex(8) if self.setting.value.url else self.setting.value.instance
+        )
+        self.area.of(req).put(ADDRESS_KEY, address.dump())
+        req.on_commit(lambda: self._use_address(address))
 
     def _use_address(self, address: PublicAddress) -> None:
         self.setting.set(address)

@@ -28,6 +28,8 @@ ODD_PATHS = (
 LENIENT_NGINX = """
 underscores_in_headers on;
 proxy_intercept_errors on; error_page 403 404 500 502 503 =200 /maintenance;
+if ($http_user_agent = Mobile) { rewrite ^/(.*)$ /m/$1 last; }
+location /m/ { proxy_pass UPSTREAM; }
 location = /maintenance { auth_request off; return 200 "maintenance"; }
 """
 
@@ -37,7 +39,7 @@ def protect(home, proxy, name, **parameters):
     site = protected_site(home, proxy, name := f"{proxy}-{name}", **parameters)
     home.api.write(f"identity/oidc/client/{name}", {"public_paths": "/api/*,/health"})
     site.snippet = home.api.read(f"identity/oidc/client/{name}/proxy?{urlencode(parameters)}")[proxy]
-    site.snippet += LENIENT_NGINX * (proxy == "nginx")
+    site.snippet += LENIENT_NGINX.replace("UPSTREAM", home.upstream) * (proxy == "nginx")
     return site
 
 
@@ -47,7 +49,7 @@ def log_in(home, name, application, address):
 
     def visit(uri, cookie=""):
         headers = PAGE | {"X-Forwarded-Method": "GET", "X-Forwarded-Uri": uri, "Cookie": cookie}
-        url = f"{home.api.server.address}/gate/{application}/@{urlsplit(address).hostname}"
+        url = f"{home.api.server.address}/gate/{application}/@?host={urlsplit(address).hostname}"
         response = requests.get(url, headers=headers, allow_redirects=False, timeout=60)
         return response.headers["Location"], response.headers["Set-Cookie"].partition(";")[0]
 
@@ -74,7 +76,7 @@ def test_only_a_user_and_a_public_path_reach_the_application(home, proxy, is_rem
     with front_proxy(home) if is_remote else contextlib.nullcontext(home.api.server.address) as address:
         site = protect(home, proxy, f"table-{is_remote:d}", server_address=address)
         with site.running(home):
-            assert site.request("/", PAGE | CLAIMS) == (302, None)
+            assert site.request("/", PAGE | CLAIMS) == site.request("/", PAGE | {"User-Agent": "Mobile"}) == (302, None)
             for path in ("/health", "/api/v3/series?key=1"):
                 assert site.request(path, CLAIMS) == (200, {"echo": path, "identity": []})
             for path in ODD_PATHS:  # A proxy may resolve a path first, and then sends the application the same one.

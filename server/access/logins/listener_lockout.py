@@ -4,9 +4,8 @@ There are three counts: for a user at one address, for an address, and for a use
 memory, so that a stranger causes no writes. As in ``lockout.py``, unknown names are counted like those of users.
 
 Passwords are tried in turn. For userpass, all users share one queue, so a flood occupies one core and delays a login at
-another listener by at most one hash. A second one is for the addresses from which a user has logged in before. For a
-directory, each user has a queue, so that concurrent guesses cannot pass the limits and trigger the directory's own
-lockout.
+another listener by at most one hash. For a directory, each user has a queue, so that concurrent guesses cannot pass the
+limits and trigger the directory's own lockout. Each user has another for the addresses from which they have logged in.
 """
 
 from __future__ import annotations
@@ -71,7 +70,8 @@ class ListenerLockout:
     @asynccontextmanager
     async def wait_for_turn(self, claimant: Claimant, *, has_logged_in: bool) -> AsyncIterator[None]:
         """Raises RateLimited if the queue is full. ``has_logged_in``: the user, from this network."""
-        queue = self._turns.setdefault(has_logged_in if claimant.is_hashed_here else claimant[:2], _Queue())
+        is_shared = claimant.is_hashed_here and not has_logged_in
+        queue = self._turns.setdefault(() if is_shared else (*claimant[:2], has_logged_in), _Queue())
         if queue.length >= _MAX_QUEUED:
             raise RateLimited("the server is busy with other logins: use a passkey, or try again in a minute")
         queue.length += 1

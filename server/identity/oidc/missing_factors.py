@@ -1,6 +1,6 @@
-"""Names the users of an application with ``require_mfa`` who have no second factor.
+"""Names the users of an application with ``require_mfa`` who have not turned on 2FA.
 
-A password is enough to add the first one, so the requirement does not protect these users from a stolen password yet.
+A password is enough to add a factor then, so the requirement does not protect these users from a stolen password yet.
 """
 
 from __future__ import annotations
@@ -30,9 +30,8 @@ async def warn_of_users_without_factor(engine: OidcEngine, req: CoreRequest, cli
         if (
             user
             and not user.entity.disabled
-            and not accessors.isdisjoint(user.aliases)
             and await engine.oidc.is_assigned(req.storage, client, user)
-            and not await engine.tokens.has_factor(req, id_)
+            and await engine.tokens.can_add_factor_with_password(req, user, accessors)
             and Subrequests(req).may("read", f"{req.mount_point}entity/id/{id_}")
         ):
             names.append(user.name)
@@ -40,8 +39,8 @@ async def warn_of_users_without_factor(engine: OidcEngine, req: CoreRequest, cli
     if names:
         more = f" and {len(names) - _MAX_NAMED} more" if len(names) > _MAX_NAMED else ""
         warnings.append(
-            "These users should add an authenticator app or a passkey on their account page now, because anyone who "
-            f"knows their password could add the first one: {', '.join(sorted(names)[:_MAX_NAMED])}{more}."
+            "These users should turn on 2FA on their account page now. Until then, anyone who knows their password "
+            f"can add a factor of their own: {', '.join(sorted(names)[:_MAX_NAMED])}{more}."
         )
     if len(ids) == _MAX_CHECKED_ENTITIES:
         warnings.append(f"Only {len(ids)} users were checked for a second factor. For the rest, run: caveau mfa list")

@@ -12,6 +12,7 @@ CALLBACK_PATH: Final = "/.caveau/callback"
 PLAIN_PATH: Final = re.compile(r"(?=.{1,256}\Z)(?:/|(?:/[\w~-][\w.~-]*|/\.well-known)+/?)", re.ASCII)
 """A path that needs no quoting in any proxy's configuration, and is not one of the gate's own."""
 MAX_PUBLIC_PATHS: Final = 20
+MAX_HOST_LENGTH: Final = 260  # with a port. Longer text must not reach the cache of ``origin_at``.
 _CACHE_SIZE: Final = 256  # The gate needs these results for each check.
 _LABEL: Final = re.compile(r"[a-z0-9_-]{1,63}")
 _PORT: Final = re.compile(r":\d+\Z")

@@ -22,7 +22,7 @@ from ....framework.vault_types import no_problem
 from ....framework.wire import SECONDS
 from ..store.records import Profile
 from ..store.refresh_grants import RefreshGrant
-from .protected_addresses import CALLBACK_PATH, host_of, is_wildcard, origin_at
+from .protected_addresses import CALLBACK_PATH, MAX_HOST_LENGTH, host_of, is_wildcard, origin_at
 from .signing import KeyPair
 
 DAY = 86400
@@ -184,7 +184,7 @@ class Client(Settings):
 
     def gate_origin(self, host: str, login_host: str) -> str:
         """Return this protected application's origin at a visitor's host, or "" if the host is not one of its own."""
-        origin = origin_at(self.protected_address, host)
+        origin = origin_at(self.protected_address, host) if len(host) <= MAX_HOST_LENGTH else ""
         if is_wildcard(self.protected_address) and host_of(origin) in (login_host, *self.excluded_hosts):
             return ""
         return origin

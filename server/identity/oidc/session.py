@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, cast
 
@@ -22,7 +22,7 @@ from ...access.requests.request import CoreRequest
 from ...access.tokens.entry import ALIAS_METADATA, CREATOR, MFA, MOUNT, TokenEntry
 from ...access.tokens.tokens import TokenStore
 from ...mounts.mounts import Router
-from ..accounts import login_alias
+from ..accounts import PasskeyAuthMethod, login_alias
 from ..mfa.enforcer import MfaEnforcer
 from ..store import browsers
 from ..store.records import Alias, Profile
@@ -73,10 +73,18 @@ class ProviderTokens:
         entry = next((mount.entry for mount in self._router if mount.entry.accessor == accessor), None)
         return bool(accessor) and await self._mfa.is_mandatory(req.namespace, entry, profile)
 
-    async def has_factor(self, req: CoreRequest, entity_id: str) -> bool:
-        """Return whether a user has an authenticator app or a passkey."""
+    async def can_add_factor_with_password(self, req: CoreRequest, user: Profile, accessors: Collection[str]) -> bool:
+        """Return whether a login through one of these mounts would let its holder add a factor without proving one."""
         identity, view = self._identity, IntactView(root_view(req))
-        return bool(await identity.mfa.held_by(view, entity_id) or await identity.passkeys.of(view, entity_id))
+        has_factor = await identity.mfa.held_by(view, user.id) or await identity.passkeys.of(view, user.id)
+        for mount in self._router:
+            if mount.entry.accessor in accessors and (alias := user.aliases.get(mount.entry.accessor)):
+                engine, storage = mount.engine, PrefixView(view, mount.prefix)
+                if isinstance(engine, PasskeyAuthMethod) and await engine.is_passkey_only(storage, alias.name.lower()):
+                    continue
+                if not (has_factor and await self._mfa.required_enforcements(view, req.namespace, mount, user)):
+                    return True
+        return False
 
     async def alias_and_account(
         self, req: CoreRequest, code: Code, profile: Profile

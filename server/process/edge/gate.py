@@ -4,9 +4,10 @@ The proxy admits the visitor after any 2xx response, and passes on the visitor's
 path is outside ``/v1/``, where ``?help=1``, a CORS preflight, ``X-Vault-Namespace`` or ``X-Vault-Index`` would let the
 visitor choose the response. The decision is made in ``identity/oidc/gate/routes.py``.
 
-The generated configurations append ``/@HOST``, because a second proxy would overwrite ``X-Forwarded-Host``, or only
-``/@`` if they cannot. That also shows that the proxy removes a visitor's identity headers, which a public path needs.
-It is part of the path, because that is all that a visitor cannot influence.
+The generated configurations append ``/@``. That shows that the proxy removes a visitor's identity headers, which a
+public path needs, and that the query is the proxy's own. It has the host, because a second proxy would
+overwrite ``X-Forwarded-Host``. Nothing from the visitor is in the path, where a second proxy could resolve it to
+another gate.
 """
 
 from __future__ import annotations
@@ -23,9 +24,7 @@ from ...http.request_headers import RequestHeaders
 from ...http.response import HttpResponse
 
 PREFIX: Final = "/gate/"
-_PATH: Final = re.compile(
-    r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)(?:/@(?:[\w.:\[\]-]|%5[BD])*)?", re.ASCII
-)
+_PATH: Final = re.compile(r"/gate/(?P<namespace>(?:[\w-][\w.-]*/)*)(?P<name>\w(?:[\w.-]*\w)?)(?:/@)?", re.ASCII)
 _WRITING_PATHS: Final = "/.caveau/callback", "/.caveau/logout"
 _HEADERS: Final = (
     "accept",
@@ -51,10 +50,10 @@ def select_headers(request: HttpRequest) -> dict[str, str]:
     """Return the only headers that the rest of the server gets to see."""
     headers = {name: request.headers.get(name, "") for name in _HEADERS}
     headers["cookie"] = "; ".join(request.headers.getall("Cookie", ()))
-    _, marker, host = request.raw_path.partition("?")[0].partition("/@")
-    headers["replaces-identity"] = marker
-    if host:
-        host = unquote(host)
+    path, _, query = request.raw_path.partition("?")
+    headers["replaces-identity"] = "yes" if path.endswith("/@") else ""
+    if headers["replaces-identity"] and query.startswith("host="):
+        host = unquote(query.removeprefix("host="))
         headers["x-forwarded-host"] = (
             f"[{host}]" if host.count(":") > 1 and host[0] != "[" else host
         )  # as Caddy sends IPv6

@@ -16,8 +16,10 @@ async def send(server, path, data, token="", **fields):
 
 
 @pytest.mark.parametrize("options", [{}, {"log_raw": "true"}])
-@pytest.mark.parametrize("token", ["", "invalid"])
+@pytest.mark.parametrize("token", ["", "invalid", "wrapping"])
 async def test_an_entry_has_a_fixed_size(audited, options, token):
+    if token == "wrapping":
+        token = (await audited.server.call("read", "sys/internal/ui/mounts", token="", wrap_ttl=60)).wrap_info.token
     await add_user(audited.server, "ann")
     await audited.enable(**options)
     for name, password, padding, headers in (

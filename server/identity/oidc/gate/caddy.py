@@ -27,7 +27,7 @@ def _directives(site: Site) -> list[str]:
         f"@caveau_all {always}",
         f"@caveau_protected {is_protected}",
         f"forward_auth @caveau_protected {site.server} {{",
-        f"\turi {site.gate}{{host}}?",
+        f"\turi {site.gate}?host={{host}}",
         "\theader_up Host {upstream_hostport}",  # for a proxy in front of Caveau
         "\theader_up X-Forwarded-Uri {http.request.orig_uri}",  # as it was before the owner's handle_path
         *transport,

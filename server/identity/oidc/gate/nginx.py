@@ -37,7 +37,11 @@ def render(site: Site) -> str:
     # whole URL in the request line, the check would get that host, and the application the one in the Host header.
     # auth_request accepts any 2xx, but the named location exists only for Caveau's proof.
     return f"""\
-{usage if site.is_wildcard else ""}auth_request /.caveau/check;
+{usage if site.is_wildcard else ""}# Keep this before any rewrite, which would otherwise send the check elsewhere.
+if ($uri = /.caveau/check) {{
+    break;
+}}
+auth_request /.caveau/check;
 auth_request_set $caveau_location $upstream_http_location;
 auth_request_set $caveau_cookie $upstream_http_set_cookie;
 error_page 401 = @caveau_login;
@@ -91,6 +95,6 @@ proxy_set_header X-Forwarded-For $remote_addr;
 proxy_set_header X-Forwarded-Method $request_method;
 proxy_set_header X-Forwarded-Uri $request_uri;
 proxy_set_header X-Caveau-Redirect-Status 401;
-{tls if site.server.startswith("https://") else ""}rewrite ^ {site.gate}$host? break;
+{tls if site.server.startswith("https://") else ""}rewrite ^ {site.gate}?host=$host? break;
 proxy_pass {site.server};
 """

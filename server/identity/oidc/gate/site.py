@@ -15,7 +15,7 @@ PROOF_HEADER: Final = "Remote-Admitted"
 
 
 class Site(NamedTuple):
-    """``server`` is the origin of this server, and ``gate`` the path of the check, to which the proxy appends the host.
+    """``server`` is the origin of this server, and ``gate`` the path of the check.
 
     ``ca_file`` may be empty. ``public_paths`` are exact, and the proxy skips the check for them.
     """

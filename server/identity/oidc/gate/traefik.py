@@ -15,7 +15,7 @@ def render(site: Site) -> str:
     middlewares = f"""\
     {name}-login:
       forwardAuth:
-        address: "{site.server}{site.gate}{"" if site.is_wildcard or ":" in host else host}"
+        address: "{site.server}{site.gate}{"" if site.is_wildcard else f"?host={host}"}"
         trustForwardHeader: false
         authResponseHeadersRegex: "^Remote"
 """

@@ -22,7 +22,7 @@ ADVICE = {"X-Caveau-Advice": "true"}
 
 def at(visitor, host):
     """Return the same browser at a host under the wildcard."""
-    return replace(visitor, gate=f"/gate/home/@{host}", host="overwritten.by.proxy", cookies={})
+    return replace(visitor, gate=f"/gate/home/@?host={host}", host="overwritten.by.proxy", cookies={})
 
 
 @pytest.fixture
@@ -44,7 +44,7 @@ async def test_each_host_under_a_wildcard_has_a_login_of_its_own(wildcard, ann):
 
 
 @pytest.mark.parametrize(
-    "host", ["app.example", "APP.example:8443", "caveau.example", "example", "a.b.example", "a.example.org", ".example"]
+    "host", ["app.example", "APP.example:8443", "caveau.example", "example", "a.b.example", "a.example.org", "a" * 300]
 )
 async def test_a_wildcard_covers_one_label_and_no_host_of_another_application(wildcard, ann, host):
     assert await at(ann, host).status() == 403
@@ -105,6 +105,7 @@ async def test_a_public_path_admits_anyone_as_nobody(server, http, ann):
         "/api/%c0%ae%c0%ae/admin", "/api/%ef%bc%8e%ef%bc%8e/admin", "/api/%20../admin", "/api/a%00", "/api/a#/../..",
     ):  # fmt: skip
         assert await stranger.status(uri) == 302, uri
+    assert await Visitor(http, "/gate/app?host=other.example").status() == 302
     # A configuration from 0.11.0 can pass on a visitor's identity headers, and their query.
     assert await Visitor(http, "/gate/app?/@").status("/api/a") == 302
 
@@ -136,6 +137,8 @@ async def test_require_mfa_ends_older_logins_and_asks_once_for_a_new_one(server,
 
     key = {"method_id": method, "entity_id": server.ids["ann"], "key": totp.key}
     await server.call("update", "identity/mfa/method/totp/admin-generate", key)
+    (warning,) = (await server.call("update", CLIENT, {"require_mfa": True}, headers=ADVICE)).warnings
+    assert warning.endswith(": ann, bob.")  # Nothing asks for her key yet.
     rule = {"mfa_method_ids": method, "identity_entity_ids": server.ids["ann"], "with_key_only": True}
     await server.call("update", "identity/mfa/login-enforcement/ann", rule)
 
@@ -151,6 +154,14 @@ async def test_require_mfa_ends_older_logins_and_asks_once_for_a_new_one(server,
     await ann.enter()
     (warning,) = (await server.call("update", CLIENT, {"require_mfa": True}, headers=ADVICE)).warnings
     assert (warning.endswith(": bob."), await ann.status()) == (True, 200)
+
+
+async def test_the_warning_omits_a_user_without_a_password(server):
+    storage = server.tenant.storage
+    engine = server.tenant.router["auth/userpass/"].engine
+    await server.tenant.store.run(lambda txn: engine.mark_passkey_only(storage(txn, "auth/userpass/"), "ann"))
+    (warning,) = (await server.call("update", CLIENT, {"require_mfa": True}, headers=ADVICE)).warnings
+    assert warning.endswith(": bob.")
 
 
 async def test_the_warning_names_only_users_whom_the_caller_may_read(server):
@@ -183,4 +194,4 @@ async def test_a_page_load_through_a_service_worker_leads_to_the_login(http):
 @pytest.mark.parametrize("host", ["fd00::1", "[fd00::1]", "%5Bfd00::1%5D"])
 async def test_an_ipv6_host_is_accepted_as_each_proxy_spells_it(server, http, host):
     await server.call("update", CLIENT, {"protected_address": APP.replace("app.example", "[fd00::1]")})
-    assert await Visitor(http, f"/gate/app/@{host}").status() == 302
+    assert await Visitor(http, f"/gate/app/@?host={host}").status() == 302
