@@ -58,6 +58,9 @@ class System(Protocol):
     def keep_deleted_for(self) -> float:
         """Return how many seconds deleted data can be restored for; 0 means that it cannot be."""
 
+    async def require_free_space(self, size: int) -> None:
+        """Raise Unavailable if storing ``size`` bytes would use the disk space that is reserved for deletions."""
+
     async def generate_password(self, policy: str) -> str:
         """Generate a password with a password policy. Raises InvalidRequest if there is no such policy."""
 

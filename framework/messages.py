@@ -59,6 +59,10 @@ class Caller(Protocol):
     def may(self, op: str, path: str, data: Mapping[str, Any] = NOTHING) -> bool:
         """Return whether the policies allow a request, without making it."""
 
+    def needs_grant_after(self, time: float, op: str, path: str) -> bool:
+        """Return whether only KV grants that were created after ``time`` give the capability ``op`` on a path."""
+        return False
+
 
 class Client(Protocol):
     """The client that makes the request: the properties of its token that an engine may see."""

@@ -216,6 +216,12 @@ KINDS: Final[dict[str, ProblemKind]] = {
         ends_with_role=True,
         dismiss_path="sys/problems/expiry/{subject}",
     ),
+    "recycle_bin": ProblemKind(
+        "The recycle bin is filling the disk",
+        "Purge deleted secrets with `caveau delete MOUNT/deleted/PATH`, and disabled mounts with `caveau delete "
+        "sys/deletions/ID`. If a job keeps deleting secrets, shorten `keep_deleted_for`, or enlarge the disk.",
+        ends_with_role=True,
+    ),
     "shared_email": ProblemKind(
         "Several users have the same email address",
         "An application that finds its accounts by that address may take them for one person. Give each user an "

@@ -68,6 +68,10 @@ class Store(Commits):
         self.before_commit: Callable[[Transaction], None] | None = None  # may add to a transaction that writes
         self.observe_commit: Callable[[Transaction], None] = lambda txn: None  # may only add callbacks to it
 
+    @property
+    def physical(self) -> Physical:
+        return self._physical
+
     def begin(self) -> Transaction:
         """Start a transaction. Pass it to ``commit``, or to ``end`` if it is not to be committed.
 

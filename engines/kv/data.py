@@ -89,7 +89,7 @@ class DataRoutes(SecretStore):
         if secret is None:
             secret = Secret(created_time=rfc3339(self.clock.time()))
         _check_cas(p.options, secret, config)
-        return self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
+        return await self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
 
     async def _overwrite_damaged(self, req: Request, p: WriteData, config: Config, error: DamagedEntry) -> Response:
         """Write a new version of a secret whose metadata is damaged.
@@ -103,7 +103,7 @@ class DataRoutes(SecretStore):
             raise error from None
         secret = await self.rebuild_secret(req.storage, p.path)
         _check_cas(p.options, secret, config)
-        version = self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
+        version = await self._add_version(req, p.path, secret, config, await serialize_data(req, p.data))
         return Response(data=version, warnings=[_REBUILT_WARNING])
 
     @patch("data/{path:path}")
@@ -129,7 +129,7 @@ class DataRoutes(SecretStore):
         if data is None:
             raise CaveauError(f"the data of version {latest} is missing from storage")
         merged = merge_patch(loads(data), p.data)
-        return self._add_version(req, p.path, secret, config, await serialize_data(req, merged))
+        return await self._add_version(req, p.path, secret, config, await serialize_data(req, merged))
 
     @delete("data/{path:path}", loses="details")
     async def delete_data(self, req: Request, p: SecretPath) -> None:
@@ -176,7 +176,9 @@ class DataRoutes(SecretStore):
                 return secret.describe_version(number), data
         raise NotFound
 
-    def _add_version(self, req: Request, path: str, secret: Secret, config: Config, data: bytes) -> dict[str, Any]:
+    async def _add_version(
+        self, req: Request, path: str, secret: Secret, config: Config, data: bytes
+    ) -> dict[str, Any]:
         """Store ``data`` as a new version, prune the versions beyond the limit, and return the new version's
         metadata.
         """
@@ -204,6 +206,7 @@ class DataRoutes(SecretStore):
             deleted_by=secret.deleted_by and prune_authors(versions, dict(secret.deleted_by)),
             last_updated_by=version_author,
         )
+        await self.require_free_space(len(data))
         storage.put(version_key(path, number), data, new=True)
         self.save_secret(storage, path, updated)
         req.notify("kv-v2/data-patch" if req.op == "patch" else "kv-v2/data-write", updated.event_metadata)

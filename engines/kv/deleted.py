@@ -1,6 +1,6 @@
 """``deleted/`` and ``restore/``: secrets that were deleted with their history, but are retained for restoring.
 
-Only an explicit purge and the end of retention remove one. See ``recycle_bin.py`` for their storage.
+A purge, the end of retention and the limit for one path remove them. See ``recycle_bin.py`` for their storage.
 
 These routes expose secrets whose access is controlled by policies on ``data/`` and ``metadata/``, so they authorize the
 caller through subrequests to those paths.
@@ -17,12 +17,14 @@ from ...common.errors import Conflict, InvalidRequest, NotFound, PermissionDenie
 from ...framework.batches import Batcher
 from ...framework.concurrency.tasks import NamedLocks
 from ...framework.engine import Context
-from ...framework.messages import Request
+from ...framework.messages import Request, Response
 from ...framework.routes import delete, list_, read, update
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import IntactView, is_stored
 from ...framework.toolkit.kv_backend import ExportedSecret, noop_handler
-from . import paths, recycle_bin
+from . import deleted_access, paths, recycle_bin
+from .deleted_access import predates_grant
+from .deleted_moves import DeletedMoves
 from .records import Secret, SecretWithHistory, mark_destroyed
 from .recycle_bin import LATEST_PREFIX, Retained
 from .secrets import FolderParams, SecretPath, metadata_key
@@ -31,7 +33,7 @@ from .transfer import SecretExists, SecretTransfer
 _CHANGED = "another request changed the secret while it was being deleted"
 
 
-class DeletedRoutes(SecretTransfer):
+class DeletedRoutes(SecretTransfer, DeletedMoves):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._copy_locks = NamedLocks()  # by path
@@ -43,6 +45,8 @@ class DeletedRoutes(SecretTransfer):
             return False
         if seconds := self.context.system.keep_deleted_for() if self.context.system else 0:
             await self._retain(req.storage, path, secret, int(self.clock.time() + seconds))
+            for retained in await recycle_bin.surplus(req.storage, path):
+                await self._remove(req.storage, retained)
         elif abandoned := await _partial_copy(req.storage, path):
             await self._remove(req.storage, abandoned)
         self.remove_secret(req.storage, path, secret)
@@ -59,6 +63,8 @@ class DeletedRoutes(SecretTransfer):
             if abandoned := await _partial_copy(view, path):
                 await self._remove(view, abandoned)
             retained = Retained(path, secret, until, await recycle_bin.make_room(view, path), is_partial)
+            if not is_partial:
+                retained = retained.deleted(self.clock.time())
             recycle_bin.save_latest(view, retained)
             self.system.schedule(view, until, retained.task_id)
             return retained
@@ -81,6 +87,7 @@ class DeletedRoutes(SecretTransfer):
             if await view.get(LATEST_PREFIX + path) != retained.encode():
                 return None
             texts, remaining = await self._load_batch(view, path, numbers)
+            await self.require_free_space(sum(len(text) for _, text in texts))  # The original is still stored.
             _put_versions(view, retained, texts)
             return remaining
 
@@ -98,7 +105,7 @@ class DeletedRoutes(SecretTransfer):
             # This read makes the deletion conflict with any later change of the copy.
             if remaining is None or await storage.get(LATEST_PREFIX + path) != retained.encode():
                 raise Conflict(_CHANGED)
-            recycle_bin.save_latest(storage, retained._replace(is_partial=False))
+            recycle_bin.save_latest(storage, retained.deleted(self.clock.time()))
 
     async def _load_batch(
         self, storage: ReadView, path: str, numbers: list[str]
@@ -115,17 +122,20 @@ class DeletedRoutes(SecretTransfer):
         key = LATEST_PREFIX + path
         return bool(await storage.list(key, limit=1) if key.endswith("/") else await storage.get(key))
 
-    async def destroy_retained_versions(self, storage: View, path: str, numbers: Sequence[int]) -> Secret | None:
+    async def destroy_retained_versions(self, req: Request, path: str, numbers: Sequence[int]) -> Secret | None:
         """Destroy versions of the secret that was deleted last, unless the numbers belong to a secret that exists.
 
         Returns the updated metadata, or None if nothing changed.
         """
+        storage = req.storage
         if await is_stored(storage, metadata_key(path)):
             retained = await _partial_copy(storage, path)
         else:
             retained = await recycle_bin.latest(storage, path)
         if retained is None:
             return None
+        if predates_grant(retained, req.subrequests(), deleted_access.DESTROY):
+            raise deleted_access.denial(path)
         chosen, secret = set(map(str, numbers)), retained.secret
         versions = {
             number: mark_destroyed(version) if number in chosen else version
@@ -145,17 +155,14 @@ class DeletedRoutes(SecretTransfer):
 
         This also requires the list capability on the folder under metadata/.
         """
+        caller, folder = req.subrequests(), paths.folder_prefix(p.path)
 
         async def handle(req: Request, page: FolderParams) -> dict[str, Any]:
-            keys = existing(
-                await req.storage.list(LATEST_PREFIX + paths.folder_prefix(p.path), page.after, max(page.limit, 0))
-            )
-            return {"keys": keys}
+            keys = await deleted_access.visible_keys(req.storage, folder, page.after, max(page.limit, 0), caller)
+            return {"keys": existing(keys)}
 
         page = {"after": p.after, "limit": p.limit}
-        return (
-            await req.subrequests().send("list", self.metadata_path(paths.folder_prefix(p.path)), page, handle)
-        ).data
+        return (await caller.send("list", self.metadata_path(folder), page, handle)).data
 
     @read("deleted/{path:path}", not_in_vault=True)
     async def read_deleted(self, req: Request, p: SecretPath) -> Any:
@@ -164,16 +171,20 @@ class DeletedRoutes(SecretTransfer):
         earlier_deletions is the number of other deleted secrets at that path. This also requires the read capability on
         the path under metadata/.
         """
+        caller = req.subrequests()
 
         async def handle(req: Request, _: Any) -> dict[str, Any]:
             retained = await self._load_deleted(req.storage, p.path)
-            count = len(await recycle_bin.earlier_positions(req.storage, p.path))
+            if predates_grant(retained, caller, deleted_access.READ):
+                raise _not_restorable(p.path)
+            earlier = (await recycle_bin.all_at(req.storage, p.path))[:-1]
+            count = sum(not predates_grant(each, caller, deleted_access.READ) for each in earlier)
             return retained.secret.describe() | {
                 "restorable_until": rfc3339(retained.until),
                 "earlier_deletions": count,
             }
 
-        return (await req.subrequests().send("read", self.metadata_path(p.path), handler=handle)).data
+        return (await caller.send("read", self.metadata_path(p.path), handler=handle)).data
 
     @update("restore/{path:path}", not_in_vault=True)
     async def restore_secret(self, req: Request, p: SecretPath) -> None:
@@ -188,6 +199,8 @@ class DeletedRoutes(SecretTransfer):
         except NotFound as error:  # Report this only to callers who would be allowed to restore it.
             await subrequests.send("update", self.data_path(p.path), {"data": {}}, noop_handler)
             raise NotFound(f"{error}; to undo `kv delete`, run `caveau kv undelete -versions=NUMBER`") from None
+        if predates_grant(retained, subrequests, deleted_access.RESTORE):
+            raise deleted_access.denial(p.path)
         secret = retained.secret
         texts = {number: await req.storage.get(retained.version_key(number)) for number in secret.versions}
         data = {number: text for number, text in texts.items() if text}
@@ -207,17 +220,29 @@ class DeletedRoutes(SecretTransfer):
         req.notify("kv-v2/restore", lambda: secret.event_metadata(data_path=f"data/{p.path}"))
 
     @delete("deleted/{path:path}", not_in_vault=True)
-    async def destroy_deleted(self, req: Request, p: SecretPath) -> None:
+    async def destroy_deleted(self, req: Request, p: SecretPath) -> Response | None:
         """Permanently remove all deleted secrets at a path, so that they can no longer be restored.
 
         This also requires the delete capability on the path under metadata/.
         """
+        caller = req.subrequests()
+        records = await recycle_bin.all_at(req.storage, p.path)
+        covered = [each for each in records if not predates_grant(each, caller, deleted_access.PURGE)]
+        if records and not covered:
+            raise deleted_access.denial(p.path)
 
         async def purge(req: Request, _: Any) -> None:
-            for retained in await recycle_bin.remove_all(req.storage, p.path):
-                self.system.unschedule(req.storage, retained.until, retained.task_id)
+            if covered == records:  # This also removes damaged ones.
+                for retained in await recycle_bin.remove_all(req.storage, p.path):
+                    self.system.unschedule(req.storage, retained.until, retained.task_id)
+                return
+            for retained in covered:
+                await self._remove(req.storage, retained)
 
-        await req.subrequests().send("delete", self.metadata_path(p.path), handler=purge)
+        await caller.send("delete", self.metadata_path(p.path), handler=purge)
+        if covered == records:
+            return None
+        return Response(warnings=[f"What was deleted at {p.path} before you were granted access has not been purged."])
 
     async def due(self, storage: View, id: str) -> None:
         """Purge the deleted secret of the scheduled task ``id`` if its retention period has expired."""
@@ -231,11 +256,15 @@ class DeletedRoutes(SecretTransfer):
         retained = await recycle_bin.latest(storage, path)
         if retained and retained.until > self.clock.time():  # Otherwise it has expired, and its purge is still pending.
             return retained
-        raise NotFound(f"no deleted secret at {path} can be restored")
+        raise _not_restorable(path)
 
     async def _remove(self, storage: View, retained: Retained) -> None:
         await recycle_bin.remove(storage, retained)
         self.system.unschedule(storage, retained.until, retained.task_id)
+
+
+def _not_restorable(path: str) -> NotFound:
+    return NotFound(f"no deleted secret at {path} can be restored")
 
 
 async def _partial_copy(storage: ReadView, path: str) -> Retained | None:

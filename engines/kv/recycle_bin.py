@@ -5,24 +5,30 @@
     deleted-versions/<path>/<number>            the data of a version of the secret at position 0
     deleted-versions/<path>/<position>.<number> the same for any other position
 
-A secret keeps its position, so a later deletion moves only its record, however large its history is.
+A secret keeps its position, so a later deletion moves only its record, however large its history is. A path keeps
+its oldest deleted secret, which a runaway job must not push out, and its newest ones.
 """
 
 from __future__ import annotations
 
+from collections.abc import AsyncIterator
 from typing import NamedTuple
 
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.storage import ReadView, View
 from ...framework.toolkit.intact_reads import get_intact, is_stored
 from .records import Secret
 
 LATEST_PREFIX = "deleted/"
 _EARLIER_PREFIX, _VERSION_PREFIX = "deleted-earlier/", "deleted-versions/"
+_MAX_NEWEST = 9  # deleted secrets of one path, besides the oldest
+_MICROSECONDS = 1_000_000
 
 
 class Retained(NamedTuple):
     """``until`` is the end of retention, in seconds since the epoch. ``is_partial`` marks the copy of a secret whose
-    deletion has not committed, so that the secret itself still exists.
+    deletion has not committed, so that the secret itself still exists. ``deleted_micros`` is the time of the
+    deletion, or 0 if an earlier release has not recorded it.
     """
 
     path: str
@@ -30,17 +36,27 @@ class Retained(NamedTuple):
     until: int
     position: int = 0
     is_partial: bool = False
+    deleted_micros: int = 0
 
     @classmethod
     def decode(cls, path: str, raw: bytes) -> Retained:
         header, _, secret = raw.partition(b"\n")
-        until, position, is_partial = (*map(int, header.split()), 0, 0)[:3]
-        return cls(path, Secret.decode(secret), until, position, bool(is_partial))
+        until, position, is_partial, deleted_micros = (*map(int, header.split()), 0, 0, 0)[:4]
+        return cls(path, Secret.decode(secret), until, position, bool(is_partial), deleted_micros)
 
     def encode(self) -> bytes:
-        """Return a line of numbers, which omits the defaults, and then the metadata."""
-        details = b" %d %d" % (self.position, self.is_partial) if self.position or self.is_partial else b""
-        return b"%d%s\n" % (self.until, details) + self.secret.encode()
+        """Return a line of numbers, and then the metadata."""
+        return (
+            b"%d %d %d %d\n" % (self.until, self.position, self.is_partial, self.deleted_micros) + self.secret.encode()
+        )
+
+    @property
+    def deleted_at(self) -> float:
+        return self.deleted_micros / _MICROSECONDS
+
+    def deleted(self, now: float) -> Retained:
+        """Return the record of the completed deletion. The time is rounded up, so that no earlier grant seems later."""
+        return self._replace(is_partial=False, deleted_micros=int(now * _MICROSECONDS) + 1)
 
     @property
     def task_id(self) -> str:
@@ -72,6 +88,44 @@ async def earlier(storage: ReadView, path: str, position: int) -> Retained | Non
 
 async def earlier_positions(storage: ReadView, path: str) -> list[int]:
     return sorted(int(name) for name in await storage.list(f"{_EARLIER_PREFIX}{path}/") if name.isdecimal())
+
+
+async def all_at(storage: ReadView, path: str) -> list[Retained]:
+    """Return the intact records of a path, oldest first."""
+    keys = await record_keys(storage, path)
+    return [Retained.decode(path, raw) for key in keys if (raw := await get_intact(storage, key))]
+
+
+async def paths_in(storage: ReadView, folder: str) -> AsyncIterator[str]:
+    """Yield the paths below ``folder`` that have deleted secrets."""
+    folders, yielder = [folder], CooperativeYield()
+    while folders:
+        folder = folders.pop()
+        for name in await storage.list(LATEST_PREFIX + folder):
+            await yielder.maybe_yield()
+            if name.endswith("/"):
+                folders.append(folder + name)
+            else:
+                yield folder + name
+
+
+async def surplus(storage: ReadView, path: str) -> list[Retained]:
+    """Return the deleted secrets of a path that exceed its limit."""
+    return (await all_at(storage, path))[1:-_MAX_NEWEST]
+
+
+async def rename(storage: View, old: str, new: str) -> None:
+    """Move the deleted secrets of a path, which must all be intact, to one that has none."""
+    records = await all_at(storage, old)
+    for retained in records:
+        moved = retained._replace(path=new)
+        storage.put(
+            LATEST_PREFIX + new if retained is records[-1] else _earlier_key(new, moved.position), moved.encode()
+        )
+        for number in retained.secret.versions:
+            if (text := await storage.get(retained.version_key(number))) is not None:
+                storage.put(moved.version_key(number), text)
+    await remove_all(storage, old)
 
 
 async def version_keys(storage: ReadView, path: str) -> list[str]:
@@ -116,11 +170,14 @@ async def remove(storage: View, retained: Retained) -> None:
 
 async def remove_all(storage: View, path: str) -> list[Retained]:
     """Delete every secret at ``path``, even a damaged one, and return the intact ones."""
-    record_keys = [LATEST_PREFIX + path, *(_earlier_key(path, each) for each in await earlier_positions(storage, path))]
-    removed = [Retained.decode(path, raw) for key in record_keys if (raw := await get_intact(storage, key))]
-    for key in (*record_keys, *await version_keys(storage, path)):
+    removed = await all_at(storage, path)
+    for key in (*await record_keys(storage, path), *await version_keys(storage, path)):
         storage.delete(key)
     return removed
+
+
+async def record_keys(storage: ReadView, path: str) -> list[str]:
+    return [*(_earlier_key(path, each) for each in await earlier_positions(storage, path)), LATEST_PREFIX + path]
 
 
 def _earlier_key(path: str, position: int) -> str:

@@ -100,7 +100,9 @@ class KvV1(KvBackend):
         if not p.extra:
             raise InvalidRequest("missing data fields")
         await _check_not_upgraded(req.storage)
-        req.storage.put(PREFIX + p.path, encode_entry(p.extra, await serialize_data(req, p.extra)))
+        entry = encode_entry(p.extra, await serialize_data(req, p.extra))
+        await self.require_free_space(len(entry))
+        req.storage.put(PREFIX + p.path, entry)
         req.notify("kv-v1/write")
 
     @delete("{path:path}")

@@ -65,7 +65,7 @@ class VersionRoutes(DeletedRoutes):
         changed = await self._update_versions(req, p, "destroyed_versions", lambda _, version: mark_destroyed(version))
         for number in p.versions:
             req.storage.delete(version_key(p.path, number))
-        retained = await self.destroy_retained_versions(req.storage, p.path, p.versions)
+        retained = await self.destroy_retained_versions(req, p.path, p.versions)
         if retained is not None and not changed:
             _notify(req, p, "destroyed_versions", retained)
 

@@ -14,7 +14,7 @@ from ...common.clock import parse_rfc3339
 from ...common.records import record_class
 from ..engine import Engine
 from ..messages import Caller, Request
-from ..storage import ReadView
+from ..storage import ReadView, View
 
 
 async def noop_handler(req: Request, p: Any) -> None:
@@ -87,9 +87,26 @@ class KvBackend(Engine):
                 elif enter(folder + name):
                     folders.append(folder + name)
 
+    async def require_free_space(self, size: int) -> None:
+        """Raise Unavailable unless the disk has room for a secret of ``size`` bytes."""
+        if self.context.system is not None:
+            await self.context.system.require_free_space(size)
+
     async def has_restorable(self, storage: ReadView, path: str) -> bool:
         """Return whether a deleted secret with this name, or in this folder, is retained for restoring."""
         return False
+
+    async def movable_deleted(
+        self, storage: ReadView, source: str, target: str, caller: Caller
+    ) -> tuple[dict[str, list[float]], int]:
+        """Return the deleted secrets in the folder ``source`` that ``caller`` may move to the folder ``target`` of this
+        mount, as the times of their deletions by name, and the number of others that the caller can see.
+        """
+        return {}, 0
+
+    async def move_deleted(self, storage: View, old: str, new: str, caller: Caller) -> None:
+        """Rename the deleted secrets of a name that ``movable_deleted`` has returned."""
+        raise NotImplementedError
 
     async def get_custom_metadata(self, storage: ReadView, name: str) -> Mapping[str, str]:
         """Return the custom metadata of a secret, which is not confidential."""

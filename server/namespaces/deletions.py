@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 
 from ...common.clock import Clock, rfc3339
@@ -72,6 +73,8 @@ class Deletions(Folder[Deletion]):
         self._store = store
         self._clock = clock
         self._wakeup = asyncio.Event()
+        self.delete_grants: Callable[[Deletion], Awaitable[None]]
+        """Deletes the KV grants in a mount that can no longer be restored. ``Namespaces`` sets this."""
 
     def add(
         self, view: View, id_: str, folder: str, path: str, type_: str, *, until: float = 0.0, entry: str = ""
@@ -136,6 +139,7 @@ class Deletions(Folder[Deletion]):
         deletion = await self._store.run(self._claim, MAX_ATTEMPTS, id_)
         if deletion is None:
             return True
+        await self.delete_grants(deletion)
         if not await delete_prefix(self._store, deletion.folder, limit):
             return False
         await self._store.remove(FOLDER + id_)

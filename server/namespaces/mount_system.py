@@ -90,6 +90,9 @@ class MountSystem:
         """Return the number of seconds for which deleted data is retained."""
         return self._tenant.current.config.retention_seconds
 
+    async def require_free_space(self, size: int) -> None:
+        await self._tenant.namespaces.disk_space.require(size)
+
     async def generate_password(self, policy: str) -> str:
         """Generate a password from the named password policy of this namespace. Raises InvalidRequest if the policy
         does not exist.

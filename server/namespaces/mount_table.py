@@ -350,9 +350,6 @@ class MountTable:
         if entry.table == "auth":
             await self._revoke_credentials(entry.accessor, None)
             await self._identity.groups.suspend_mount_memberships(self._identity.area, entry.accessor)
-        else:
-            await self._identity.entities.delete_grants(self._identity.area, entry.uuid)
-            await self._identity.groups.delete_grants(self._identity.area, entry.uuid)
         if certificate_revocations.is_authority(entry):
             await certificate_revocations.keep_revocations(self._store, self._namespace, entry, self._shared.clock)
         deletions, path = self._shared.deletions, self._namespace.path + entry.point

@@ -83,6 +83,7 @@ class Namespaces(SharedServices):
         build = partial(build_mount, partial(create_engine, self))
         self._new_tenant: Callable[[Namespace], Tenant] = lambda namespace: Tenant(self, namespace, self.tenant, build)
         self.root: Tenant
+        self.deletions.delete_grants = self._delete_grants
         self.on_close: list[Callable[[], Awaitable[None]]] = []
         self._open: dict[str, Tenant] = {}
         self._opening: dict[str, asyncio.Task[Tenant]] = {}
@@ -241,6 +242,14 @@ class Namespaces(SharedServices):
             task = self._opening[namespace.id] = asyncio.create_task(self._build(namespace), name="open namespace")
             task.add_done_callback(lambda _: self._opening.pop(namespace.id, None))
         return await tasks.shield(task)
+
+    async def _delete_grants(self, deletion: deletions.Deletion) -> None:
+        """Delete the grants in a purged mount. Those of a deleted namespace go with its other data."""
+        for namespace in (ROOT, *self.tree.live.values()):
+            if deletion.folder.startswith(namespace.prefix):
+                identity = (await self.tenant(namespace)).identity
+                await identity.entities.delete_grants(identity.area, deletion.id)
+                await identity.groups.delete_grants(identity.area, deletion.id)
 
     def tenants(self) -> list[Tenant]:
         """Return the tenants of the root namespace and of all namespaces used since the unseal."""

@@ -22,6 +22,7 @@ from ..mounts.layout import (
     Namespace,
 )
 from .deletions import Deletions
+from .disk_space import DiskSpace
 from .events import Events
 from .registered_plugins import RegisteredPlugins
 from .server import CurrentValues, IntentHolder, ServerHooks
@@ -62,6 +63,7 @@ class SharedServices:
         self.mfa = MfaEnforcer(self.tree, store)
         self.events = Events(clock, node_id)
         self.deletions = Deletions(store, clock)
+        self.disk_space = DiskSpace(store, self.deletions, self.tree)
         self.plugins = RegisteredPlugins(current.config)
 
     @cached_property

@@ -3,6 +3,7 @@ deleted."""
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from typing import Annotated, Any
@@ -17,7 +18,7 @@ from ..access.requests.request import CoreRequest
 from ..access.requests.routing import Routing
 from ..access.requests.subrequests import Subrequests, is_allowed_in_namespace
 from ..identity.store.store import IdentityStore
-from ..mounts.mounts import SYSTEM_TYPES, MountEntry, Router, clean_path, stored_mounts
+from ..mounts.mounts import SYSTEM_TYPES, Mount, MountEntry, Router, clean_path, stored_mounts
 from ..mounts.route_groups import RouteGroup
 from ..namespaces.deletions import Deletion, Deletions
 from ..namespaces.lost_mounts import FOREVER, stored_kv_version
@@ -46,6 +47,7 @@ class DeletionRoutes(RouteGroup):
     router: Router
     routing: Routing
     mounts: MountTable
+    check_grants: Callable[[CoreRequest, Mount, MountEntry], Awaitable[None]]
     deletions: Deletions
     revocations: Revocations
     identity: IdentityStore
@@ -72,7 +74,7 @@ class DeletionRoutes(RouteGroup):
 
     @update("deletions/{id}/restore", sudo=True, in_namespaces=True, not_in_vault=True)
     async def restore_mount(self, req: CoreRequest, p: RestoreParams) -> dict[str, Any]:
-        """Restore a disabled mount with its data and settings.
+        """Restore a disabled mount with its data, settings and grants.
 
         Its previous leases and tokens are not restored. The caller must also be allowed to enable a mount with these
         settings and, to restore it at another path, to move it there with sys/remount.
@@ -92,6 +94,8 @@ class DeletionRoutes(RouteGroup):
         )
         if new != old:
             await subrequests.send("update", "sys/remount", {"from": old.point, "to": new.point}, noop_handler)
+            if old.type in ("kv", "generic"):  # Its grants follow it, as in a remount.
+                await self.check_grants(req, await self.mounts.build(old, root_view(req)), new)
             self._revoke_tokens_of_lost_mount(req, deletion)
         await self.mounts.restore(root_view(req), deletion, new)
         return {"path": new.point}

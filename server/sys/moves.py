@@ -107,6 +107,7 @@ class MoveRoutes(RouteGroup):
 
         This requires the read capability on the data of each secret, create on its new path, delete on its metadata,
         and list on the folder. Grants follow only if the caller may change them. A warning reports who loses access.
+        Within a mount, a folder's deleted secrets follow if the caller may read, restore and purge them.
 
         Custom metadata and settings also require create on the new metadata, settings require read on the old metadata,
         and deleted versions require update under undelete/. Otherwise, a move follows the rules of sys/copy.
@@ -148,6 +149,8 @@ class MoveRoutes(RouteGroup):
         old, new = (Location(place.mount, place.engine, place.storage, place.name) for place in (source, target))
         grants = GrantMove(self.holders, req, old, new, transfer.new_names)
         warnings = await (grants.run(dry_run=p.dry_run) if remove else grants.warnings_for_copy())
+        if remove and source.is_folder:
+            warnings += await _move_deleted_secrets(source, target, grants, dry_run=p.dry_run)
         response.warnings = [*response.warnings, *warnings]
         if grants.moved_count:
             response.data = {**response.data, "grants": grants.moved_count}
@@ -238,6 +241,8 @@ class _Transfer:
             if self._memory is None:
                 self._memory = await self._budget.acquire(self._owner, self._size, lambda error: None)
             await self._memory.record_received(self._size)
+        if not self._remove:
+            await new.engine.require_free_space(secret.size)
         writer = _DryRun(new.caller, new.point) if self._dry_run else new.caller
         omitted = ", ".join((*secret.omitted, *await new.engine.import_secret(new.name, secret, writer)))
         if self._dry_run:  # Only now is it known that the caller may create this name, and so learn whether it exists.
@@ -251,6 +256,11 @@ class _Transfer:
         if omitted:
             self._warnings.append(f"The copy {new.path} omits the data that you cannot read or write: {omitted}")
         if secret.expires and not new.engine.deletes_automatically:
+            if self._remove:
+                raise InvalidRequest(
+                    f"{old.path} is due to be deleted automatically, but {new.point} has no delete_version_after. To "
+                    "keep the secret indefinitely, copy it, and then delete the original"
+                )
             self._warnings.append(f"{new.path} is never deleted automatically: its mount has no delete_version_after")
         if self._remove:
             await old.engine.delete_moved_secret(
@@ -270,6 +280,24 @@ class _Transfer:
             [f"The same is true for {extra_count} more secrets."] if extra_count > 0 else []
         )
         return Response(data={"secrets": len(self.new_names)}, warnings=warnings)
+
+
+async def _move_deleted_secrets(
+    source: _KvLocation, target: _KvLocation, grants: GrantMove, *, dry_run: bool
+) -> list[str]:
+    """Let the deleted secrets of a renamed folder follow it, and return a warning about those that stay.
+
+    The caller may not remember them, so unlike the other secrets, they never move to where a grant would reveal them.
+    """
+    engine = source.engine
+    movable, staying = await engine.movable_deleted(source.storage, source.name, target.name, source.caller)
+    if movable and (source.point != target.point or await grants.would_expose(movable)):
+        movable, staying = {}, staying + len(movable)
+    yielder = CooperativeYield()
+    for old in () if dry_run else movable:
+        await yielder.maybe_yield()
+        await engine.move_deleted(source.storage, old, target.name + old.removeprefix(source.name), source.caller)
+    return [f"Deleted secrets that stay in {source.path}, and can be restored only there: {staying}."] * bool(staying)
 
 
 async def _list_recursively(source: _KvLocation) -> list[str]:

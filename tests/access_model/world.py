@@ -90,6 +90,8 @@ class World:
         self.favourites = set()  # see ``Theme``
         self.people, self.has_unexpected_aliases = People(), False
         self.enforcements, self.enforced_groups = {}, False  # by name: the target, unless it is optional or deleted
+        self.deletion_times, self.first_grant_times = {}, {}  # by mount and path; by holder
+        self.disabled_grants = {}  # like ``Directory.grants``, for disabled mounts
         self.deleted_secrets, self._features, self._mounts = [], {}, {}
         self.webhooks = {}  # the latest of each name
         client.root("update", f"sys/namespaces/{NAMESPACE.rstrip('/')}")

@@ -262,6 +262,10 @@ class ACL:
             else {name: sorted(capabilities) for name, capabilities in sorted(merged.sources().items())}
         )
 
+    def needs_grant_after(self, time: float, op: str, path: str) -> bool:
+        """Return whether only KV grants that were created after ``time`` give the capability ``op`` on a path."""
+        return False
+
     def kv_grant_sources(self, op: str, path: str) -> dict[str, list[str]]:
         """Return the KV grants that apply to a request path, with their capabilities. See ``GrantsACL``."""
         return {}

@@ -70,6 +70,10 @@ class IntersectionACL(ACL):
         return self._current.kv_grant_sources(op, path)
 
     @override
+    def needs_grant_after(self, time: float, op: str, path: str) -> bool:
+        return any(acl.needs_grant_after(time, op, path) for acl in self._both)
+
+    @override
     def resultant(self) -> dict[str, Any]:
         return self._current.resultant()
 

@@ -12,9 +12,11 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import islice, takewhile
+from math import inf
 from typing import Any, Final, NamedTuple, Protocol
 
 from ....framework.recent_cache import RecentCache
+from ....framework.stored_record import later_field
 from ....framework.toolkit.kv_backend import KvBackend
 from ...mounts.mounts import Mount, Router
 from ...mounts.path_names import PathName
@@ -61,11 +63,16 @@ _CACHE_SIZE: Final = 512
 @dataclass(frozen=True, slots=True)
 class KvGrant:
     """Access to ``path`` in the mount with the UUID ``mount``. The path of a folder ends in a slash, and that of the
-    whole mount is empty."""
+    whole mount is empty.
+
+    ``since`` is the time from which the holder could read the path. The grant does not cover secrets that were deleted
+    earlier. A grant that was stored without it counts as the oldest.
+    """
 
     mount: str
     path: str
     level: str
+    since: float = later_field(0.0, ignorable=True)
 
 
 def is_folder(path: str) -> bool:
@@ -100,7 +107,8 @@ class MountGrants:
 
     def __init__(self, grants: Iterable[KvGrant], mount: str, holder: str = "") -> None:
         self.holder = holder
-        self.levels = {grant.path: grant.level for grant in grants if grant.mount == mount}
+        self.by_path = {grant.path: grant for grant in grants if grant.mount == mount}
+        self.levels = {path: grant.level for path, grant in self.by_path.items()}
         self._sorted_paths = sorted(self.levels)
 
     def deciding_path(self, name: str) -> str | None:
@@ -118,6 +126,11 @@ class MountGrants:
         """Return the level for a secret or folder, or an empty string if no grant covers it."""
         path = self.deciding_path(name)
         return "" if path is None else self.levels[path]
+
+    def readable_since(self, name: str) -> float:
+        """Return the time from which the grants have allowed reading a secret or folder, or infinity if they do not."""
+        path = self.deciding_path(name)
+        return inf if path is None or self.levels[path] == WRITER else self.by_path[path].since
 
     def inside(self, folder: str) -> Iterator[str]:
         """Yield the granted paths inside of a folder, without the folder itself."""
@@ -141,6 +154,7 @@ class _Contribution(NamedTuple):
     source: str
     rule_path: str
     capabilities: frozenset[str]
+    since: float
 
 
 class Grantee(Subject, Protocol):
@@ -237,6 +251,13 @@ class GrantsACL(ACL):
             if target
             else {}
         )
+
+    def needs_grant_after(self, time: float, op: str, path: str) -> bool:
+        policy = super()._find_rule(op, path)
+        if policy is not None and op in policy.rule.capabilities:
+            return False
+        contributions = self._effective(self._target(path, listing=op in _LISTINGS))
+        return min((part.since for part in contributions if op in part.capabilities), default=time) > time
 
     def _added(self, path: str) -> set[str]:
         """Return the capabilities that grants give on a path."""
@@ -339,7 +360,7 @@ def _contribution(
     ``shown_path`` is the rule path to report, relative to the target's endpoint.
     """
     source = f"{SOURCE_PREFIX}{grants.levels[path]} of {target.point}{path} for {grants.holder}"
-    return _Contribution(source, target.point + target.endpoint + shown_path, capabilities)
+    return _Contribution(source, target.point + target.endpoint + shown_path, capabilities, grants.by_path[path].since)
 
 
 def _shows_all_keys(target: _Target) -> bool:

@@ -86,6 +86,10 @@ class Subrequests(Caller):
         """
         return (decision := self.decision(op, path, data, below)) is not None and decision.allowed
 
+    def needs_grant_after(self, time: float, op: str, path: str) -> bool:
+        req = self._req
+        return req.permissions.needs_grant_after(time, op, routing_of(req).acl_path(req.caller, self._point + path))
+
     def decision(self, op: str, path: str, data: Mapping[str, Any] = NOTHING, below: str = "") -> Decision | None:
         """Return the policy decision for a request without making it, or None if it needs approval or has no route."""
         return self._decide(routing_of(self._req).router, op, path, data, below)

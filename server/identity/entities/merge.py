@@ -14,6 +14,8 @@ from ...mounts.mounts import Router
 from ...mounts.route_groups import RouteGroup
 from ..base import AliasFormatter
 from ..credentials.credentials import CredentialRevoker, Event
+from ..grants.holders import Holder, Holders
+from ..grants.merging import merged_grants
 from ..mfa.requirements import Requirements
 from ..store.records import Alias, Entity
 from ..store.store import IdentityStore
@@ -38,11 +40,12 @@ class MergeRoutes(RouteGroup):
     identity: IdentityStore
     revoker: CredentialRevoker
     requirements: Requirements
+    holders: Holders
 
     @update("entity/merge")
     async def merge_entities(self, req: CoreRequest, p: MergeParams) -> Response | None:
-        """Merge entities into a target entity, which receives their aliases and groups and keeps its own policies and
-        metadata.
+        """Merge entities into a target entity, which receives their aliases, groups and grants, and keeps its own
+        policies and metadata.
 
         Tokens of the merged entities then belong to the target, except that those of a disabled entity are revoked. If
         two entities have an alias on the same mount, you must choose which alias to keep, and can only merge two
@@ -86,6 +89,9 @@ class MergeRoutes(RouteGroup):
                 await self.revoker.revoke(req, Event.ALIAS_REMOVED, entity, {alias.mount_accessor})
                 await identity.former_logins.add(view, alias, mounts.entry(alias.mount_accessor), entity.id, target.id)
         merged = replace(target, aliases=tuple(alias for alias in target.aliases if alias.id not in drop_ids))
+        for source in sources:
+            grants = await merged_grants(self.holders, req, Holder.by_id(identity.entities, merged), source)
+            merged = replace(merged, grants=grants)
         await self.requirements.merge_factors(req, sources, target, drop_ids, p.force)
         await self.requirements.save_entity(req, merged, target)
         for source in sources:

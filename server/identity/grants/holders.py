@@ -6,8 +6,9 @@ policy name ``grant-<id of the entity or group>``. No such policy is stored.
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, replace
+from math import inf
 from typing import Any, Final
 
 from ....common.clock import Clock
@@ -212,7 +213,7 @@ class Holders:
 
         The caller must have been authorized.
         """
-        new = tuple(sorted(grants, key=lambda grant: (grant.mount, grant.path)))
+        new = tuple(sorted(self._dated(grants, holder.record.grants), key=lambda grant: (grant.mount, grant.path)))
         if len(new) > MAX_GRANTS:
             raise InvalidRequest(f"an entity or group can have at most {MAX_GRANTS} grants")
         old, mounts = holder.record.grants, self.mounts_by_uuid()
@@ -225,9 +226,22 @@ class Holders:
                 await yielder.maybe_yield()
                 if len(warnings) < _MAX_WARNINGS or reduces_access(before.level(path), after.level(path)):
                     warnings += await self._change_warnings(req, holder, mount, path, before, after)
+        if any(grant.mount not in mounts for grant in {*old} - {*new}):
+            warnings.append(f"This also removes the grants of {holder.label} in disabled mounts.")
         if not dry_run and new != old:
             await self._save(req, holder, grants=new)
         return warnings
+
+    def _dated(self, grants: Iterable[KvGrant], old: tuple[KvGrant, ...]) -> Iterator[KvGrant]:
+        """Yield ``grants`` with their ages. A path that the grants ``old`` allowed reading keeps the age it had."""
+        before = {uuid: MountGrants(old, uuid) for uuid in {grant.mount for grant in old}}
+        for grant in grants:
+            standing = before.get(grant.mount) or MountGrants((), grant.mount)
+            if standing.levels.get(grant.path) == grant.level:
+                yield standing.by_path[grant.path]
+            else:
+                since = standing.readable_since(grant.path)
+                yield replace(grant, since=self.clock.time() if since == inf else since)
 
     async def _change_warnings(
         self,

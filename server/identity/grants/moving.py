@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final, NamedTuple
 
 from ....framework.concurrency.cooperative_yield import CooperativeYield
@@ -55,6 +56,7 @@ class GrantMove:
         self._yielder = CooperativeYield()
         self._has_others: dict[tuple[str, str], bool] = {}  # by mount UUID and folder
         self._restriction = ""
+        self._outcomes: list[tuple[Holder, MountGrants, MountGrants]] = []  # the grants before and after ``run``
         self.moved_count = 0
 
     async def run(self, *, dry_run: bool) -> list[str]:
@@ -66,6 +68,7 @@ class GrantMove:
             if grants != holder.record.grants and not dry_run:
                 await self._holders.save_moved(self._req, holder, grants, self._target.mount)
             after = MountGrants(grants, self._new_uuid)
+            self._outcomes.append((holder, before, after))
             changes = await self._level_changes(before, after)
             if any(reduces_access(old, new) for old, new in changes):
                 losing.append(holder)
@@ -79,6 +82,22 @@ class GrantMove:
         if self._restriction:
             warnings.append(f"Grants stay at the old path, because {self._restriction}.")
         return warnings
+
+    async def would_expose(self, deleted: Mapping[str, Sequence[float]]) -> bool:
+        """Return whether a holder would gain access to deleted secrets if these followed. Call ``run`` first.
+
+        ``deleted`` has the times of the deletions by the old name.
+        """
+        moved = {old: self._target.path + old.removeprefix(self._source.path) for old in deleted}
+        move = GrantMove(self._holders, self._req, self._source, self._target, moved)
+        for holder, before, after in self._outcomes:
+            if await move._gains_access(holder, before, after, await move._level_changes(before, after)):
+                return True
+            for old, times in deleted.items():
+                await self._yielder.maybe_yield()
+                if any(after.readable_since(moved[old]) <= time < before.readable_since(old) for time in times):
+                    return True
+        return False
 
     async def warnings_for_copy(self) -> list[str]:
         """Warn about the holders who have more access to a copy than to its original. No grant follows a copy."""
@@ -109,7 +128,7 @@ class GrantMove:
     async def _grants_after(self, holder: Holder) -> tuple[KvGrant, ...]:
         source, target, grants = self._source, self._target, holder.record.grants
         moves = {
-            grant: KvGrant(self._new_uuid, target.path + grant.path[len(source.path) :], grant.level)
+            grant: replace(grant, mount=self._new_uuid, path=target.path + grant.path[len(source.path) :])
             for grant in grants
             # A grant for a whole mount belongs to that mount.
             if grant.mount == self._old_uuid and grant.path and covers(source.path, grant.path)
@@ -120,11 +139,12 @@ class GrantMove:
         possible = [
             new
             for old, new in moves.items()
-            if result.setdefault((new.mount, new.path), new) == new and await self._covers_same(old.path, new.path)
+            if result.setdefault((new.mount, new.path), new).level == new.level
+            and await self._covers_same(old.path, new.path)
         ]
         remaining = MountGrants(result.values(), self._old_uuid)
         for old in moves:  # parents first
-            # Deleted secrets are not moved. A grant that keeps a wider one from restoring them stays with them too.
+            # Deleted secrets may stay behind. A grant that keeps a wider one from restoring them stays too.
             if reduces_access(remaining.level(old.path), old.level) and await self._has_restorable(source, old.path):
                 result[old.mount, old.path], remaining.levels[old.path] = old, old.level
         followed = tuple(result[key] for key in sorted(result))
@@ -153,6 +173,7 @@ class GrantMove:
         within = [new for new in unused if not reduces_access(new.level, standing.level(new.path))]
         if all(new.level == standing.level(new.path) for new in within) or len(grants) + len(within) > MAX_GRANTS:
             return grants
+        within = [replace(new, since=standing.by_path[standing.deciding_path(new.path) or ""].since) for new in within]
         return tuple(sorted([*grants, *within], key=lambda grant: (grant.mount, grant.path)))
 
     async def _escapes_policy(self, holder: Holder, before: MountGrants, after: MountGrants) -> bool:

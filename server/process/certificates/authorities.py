@@ -94,6 +94,7 @@ async def report_expiring_objects(core: Core) -> None:
 
         if isinstance(mount.engine, ExpiryRoutes):
             await mount.engine.system.transact(mount.engine.watch_by_default)
+    await namespaces.disk_space.check()
     await core.expiry_watcher.check(partial(_listener_certificates, namespaces.root))
 
 

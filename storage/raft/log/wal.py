@@ -48,6 +48,7 @@ _PREALLOCATING_NAME = "preparing"  # a new file that is filled in advance
 _RETIRED_NAMES = ("retired", "retired2", "retired3")
 """Obsolete segments that become spares once their renaming is durable. Otherwise, a power failure could bring back an
 old name for a file that was already overwritten."""
+UNUSED_SEGMENT_NAMES = (*_SPARE_NAMES, *_RETIRED_NAMES, _PREALLOCATING_NAME)
 SEGMENT_SUFFIX = ".wal"
 SEGMENT_PATTERN = "[0-9a-f]" * 16 + SEGMENT_SUFFIX  # the directory may also have files of its owner
 INCOMPLETE_MARKER = "recovering"

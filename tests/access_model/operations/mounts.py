@@ -33,6 +33,7 @@ def disable_secrets(step):
     mount = _choose(step, step.world.kv_mounts)
     if step.send("delete", f"sys/mounts/{mount.path[:-1]}"):
         _note_disabled(step, mount)
+        step.world.disabled_grants |= {key: level for key, level in step.world.directory.grants.items() if mount in key}
 
 
 def _note_disabled(step, mount):

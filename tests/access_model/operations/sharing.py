@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from math import inf
+
 from caveau.tests.access_model import policies
 from caveau.tests.access_model.policies import LEVELS, STAFF, Rule
 from caveau.tests.access_model.step import Impossible
@@ -122,6 +124,7 @@ def move(step):
     reply, origins = _transfer(step, "sys/move")
     if reply:
         step.relocated, step.warnings = origins, reply.messages
+        step.world.deletion_times.clear()  # Deleted secrets may have moved too.
 
 
 def copy(step):
@@ -141,6 +144,8 @@ def delete_secret(step):
     mount, path = step.choose("secret", {each[0].name + each[1]: each for each in step.world.directory.secrets})
     if step.send("delete", mount.api_path(path, "metadata")) and mount.versioned:
         step.world.deleted_secrets.append((mount, path))
+        step.world.deletion_times[mount, path] = step.world.client.now
+        step.world.client.tick()
 
 
 def _deleted_secret(step):
@@ -154,8 +159,14 @@ def restore_secret(step):
     verdict = policies.verdict(
         step.world.rules_for(caller.entity, caller.policies), route := mount.api_path(path, "restore")
     )
-    if step.post(route) and verdict.denied and not verdict.allowed:
+    if not step.post(route) or verdict.allowed:
+        return
+    if verdict.denied:
         step.violate(2, "a grant restores a secret in spite of a deny", route)
+    world = step.world
+    granted_at = [world.first_grant_times.get(holder, inf) for holder in world.directory.holders_of(caller.entity)]
+    if world.deletion_times.get((mount, path), inf) < min(granted_at, default=0) < inf:
+        step.violate(2, "a grant restores a secret that was deleted before it existed", route)
 
 
 def purge_secret(step):

@@ -8,9 +8,19 @@ from caveau.tests.access_model import policies
 def check_changes(step, before, caller_could_grant):
     """Check the grants that differ from those in the directory ``before``."""
     after = step.world.directory
+    for holder, _, _ in before.grants:
+        step.world.first_grant_times.setdefault(holder, 0)
+    for holder, _, _ in after.grants:
+        step.world.first_grant_times.setdefault(holder, step.world.client.now)
+        if step.operation == "merge" and before.grants != after.grants:  # The grants keep their age.
+            step.world.first_grant_times[holder] = 0
     holders = {*after.entities, *after.groups.values()}
     for holder, mount, path in before.grants.keys() | after.grants.keys():
         old, new = (directory.grants.get((holder, mount, path)) for directory in (before, after))
+        if step.operation == "restore_secrets" and old is None:
+            # The mount's grants come back with it. A merge may have given them to another holder in the meantime.
+            known = any(key[1:] == (mount, path) for key in step.world.disabled_grants)
+            old = new if known else None
         if old != new and holder in holders and mount.enabled and not caller_could_grant:
             step.violate(1, "a caller who may not grant changes a grant", f"{mount.path}{path}: {old} became {new}")
 

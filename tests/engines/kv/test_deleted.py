@@ -187,11 +187,12 @@ async def test_a_repeated_deletion_purges_nothing(server):
     assert await value(server) == "one"
 
 
-async def test_secrets_of_one_name_are_restored_in_reverse_order(server):
+async def test_the_nine_newest_and_the_oldest_secret_of_a_name_are_restored_in_reverse_order(server):
     await delete_each(server, *(values := [f"value-{number}" for number in range(12)]))
-    assert (await server.call("read", "kv-v2/deleted/team/app")).data["earlier_deletions"] == 11
+    assert (await server.call("read", "kv-v2/deleted/team/app")).data["earlier_deletions"] == 9
+    assert not await is_stored(server, "value-2")
     await server.call("update", "kv-v2/restore/team/app")
-    assert [await value(server), *[await restore_earlier(server) for _ in range(11)]] == values[::-1]
+    assert [await value(server), *[await restore_earlier(server) for _ in range(9)]] == [*values[:2:-1], values[0]]
     with pytest.raises(NotFound):
         await server.call("list", "kv-v2/deleted")
 

@@ -377,9 +377,12 @@ async def test_secrets_stay_in_their_family_of_engines(server, monkeypatch):
         await server.call("update", "sys/copy", {"from": "kv-v2/a", "to": "kv-v1/a"})
 
 
-async def test_a_move_to_version_1_warns_that_the_secret_is_no_longer_deleted(server):
+async def test_a_secret_that_is_deleted_automatically_can_only_be_copied_to_version_1(server):
     await server.call("update", "kv-v2/metadata/brief", {"delete_version_after": "1h"})
-    for name, warning_count in (("brief", 1), ("lasting", 0)):
+    for name in ("brief", "lasting"):
         await write(server, name, "one")
-        moved = await server.call("update", "sys/move", {"from": f"kv-v2/{name}", "to": "kv-v1/"})
-        assert ["delete_version_after" in warning for warning in moved.warnings] == [True] * warning_count
+    assert not (await server.call("update", "sys/move", {"from": "kv-v2/lasting", "to": "kv-v1/"})).warnings
+    with pytest.raises(InvalidRequest, match="has no delete_version_after"):
+        await server.call("update", "sys/move", {"from": "kv-v2/brief", "to": "kv-v1/"})
+    copied = await server.call("update", "sys/copy", {"from": "kv-v2/brief", "to": "kv-v1/"})
+    assert "never deleted automatically" in copied.warnings[0]

@@ -176,18 +176,6 @@ async def test_a_grant_delivers_no_event_that_the_policies_deny(server):
         assert (await subscriber.next())["data"]["event"]["metadata"]["path"] == "v2/data/family/tv"
 
 
-async def test_a_merge_transfers_no_grants(server, ann):
-    bob = await server.user("bob")
-    await server.grant("ann", {"v2/family/": "reader"})
-    ids = [(await server.call("read", f"identity/entity/name/{name}")).data for name in ("ann", "bob")]
-    merge = {"from_entity_ids": [ids[0]["id"]], "to_entity_id": ids[1]["id"]}
-    await server.call(
-        "update", "identity/entity/merge", merge | {"conflicting_alias_ids_to_keep": [ids[1]["aliases"][0]["id"]]}
-    )
-    assert await server.grants("bob") == {}
-    assert not await server.allows(bob, "read", "v2/data/family/wifi")
-
-
 async def test_a_grant_belongs_to_its_mount_and_not_to_the_path(server, ann):
     await server.grant("ann", {"v1/family/": "reader"})
     assert await server.allows(ann, "read", "v1/family/wifi")

@@ -1,0 +1,71 @@
+"""Measures the space that is left for a store on the local disk. The methods block."""
+
+from __future__ import annotations
+
+import shutil
+from collections.abc import Mapping, Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import NamedTuple, Self
+
+from ..common.host.paths import list_directory
+from ..framework.storage import Physical
+from .listing import prefix_end
+from .raft.log.wal import SEGMENT_BYTES, SEGMENT_PATTERN, UNUSED_SEGMENT_NAMES
+from .table import RAFT_STATE_PATTERN, VALUE_SIZE, connect
+
+_PREFIX_SIZE_SQL = f"SELECT total(length(k) + {VALUE_SIZE}) FROM kv WHERE k >= ? AND k < ?"  # noqa: S608 - a constant
+
+
+class Usage(NamedTuple):
+    """Sizes in bytes. ``free`` includes a second segment of the Raft log, because the next one reuses its file."""
+
+    total: int
+    free: int
+    database: int
+
+
+class LocalFiles(NamedTuple):
+    """The files of a store. ``file`` is None for Raft, whose database changes its name. The methods raise OSError and
+    sqlite3.Error."""
+
+    directory: Path
+    file: Path | None
+
+    @classmethod
+    def of(cls, physical: Physical) -> Self | None:
+        """Return None for a store that is not on the local disk."""
+        if isinstance(file := getattr(physical, "file", None), Path):
+            return cls(file.parent, file)
+        if isinstance(directory := getattr(getattr(physical, "driver", None), "path", None), Path):
+            return cls(directory, None)
+        return None
+
+    def usage(self) -> Usage:
+        disk = shutil.disk_usage(self.directory)
+        patterns = () if self.file else (SEGMENT_PATTERN, *UNUSED_SEGMENT_NAMES)
+        segments = [file for pattern in patterns for file in list_directory(self.directory, pattern)]
+        spare_bytes = SEGMENT_BYTES if len(segments) > 1 else 0
+        return Usage(disk.total, disk.free + spare_bytes, self._database().stat().st_size)
+
+    def reusable_bytes(self) -> int:
+        """Return the size of the database's unused pages. SQLite fills them again, but never shrinks the file."""
+        with closing(connect(self._database())) as database:
+            [(size,)] = database.execute(
+                "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size"
+            )
+        return int(size)
+
+    def stored_bytes(self, prefixes: Mapping[str, Sequence[str]]) -> dict[str, int]:
+        """Return the size of the entries under each group of key prefixes, without reading large values."""
+        with closing(connect(self._database())) as database:
+
+            def size(prefix: str) -> int:
+                return int(database.execute(_PREFIX_SIZE_SQL, (prefix, prefix_end(prefix))).fetchone()[0])
+
+            return {name: sum(map(size, group)) for name, group in prefixes.items()}
+
+    def _database(self) -> Path:
+        if file := self.file or max(list_directory(self.directory, RAFT_STATE_PATTERN), default=None):
+            return file
+        raise FileNotFoundError(f"{self.directory} has no database")
