@@ -252,3 +252,14 @@ async def test_a_move_does_not_take_a_grant_out_from_under_the_deny_rule(server,
     await server.write("sys/move", **{"from": "kv/team/", "to": "kv/crew/"})
     with pytest.raises(PermissionDenied):
         await server.call("read", "kv/crew/staff", token=await log_in(server, "ann"))
+
+
+async def test_a_new_grant_does_not_cover_an_earlier_deletion_during_a_suspension(server):
+    await server.write("sys/mounts/v2", type="kv-v2")
+    await server.write("v2/data/app", data={"a": "b"})
+    await server.call("delete", "v2/metadata/app")
+    await server.call("delete", "sys/auth/sso")
+    server.clock.advance(1)
+    await server.write(f"sys/grants/entity/id/{server.ann}", grants={"v2/": "editor"})
+    with pytest.raises(PermissionDenied, match="deleted before you were granted"):
+        await server.call("update", "v2/restore/app", token=await log_in(server, "ann"))
