@@ -64,6 +64,9 @@ async def test_ttl_in_the_data_sets_the_lease_duration(kv1, fields, seconds):
 
 async def test_the_default_lease_duration_is_the_mounts(kv1):
     class System:
+        async def require_free_space(self, size):
+            pass
+
         def default_ttl(self) -> int:
             return 7
 
