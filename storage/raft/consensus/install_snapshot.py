@@ -39,6 +39,8 @@ _FAILED_CHUNK_PAUSE_SECONDS = 5.0
 """A follower that has passed over a chunk probably has a full disk, so an immediate retry would fail too."""
 _RECONNECT_TIMEOUT_SECONDS = 60.0
 """How long the copy for a disconnected follower may occupy the disk."""
+_ABANDONED_AFTER_SECONDS = 600.0
+"""A leader does not announce that it has given up a transfer. No usable link takes this long for a chunk."""
 _COPY_RETRY_INTERVAL_SECONDS = 15.0
 MAX_RETAINED_LOG_BYTES = 128 << 20
 """Compaction keeps the entries that a follower needs during a transfer, or while it catches up, until the log reaches
@@ -265,6 +267,7 @@ class _IncomingSnapshot:
     key: tuple[str, int, int]  # leader, term and transfer ID
     sink: SnapshotSink
     next_offset: int = 0
+    expires_at: float = inf
     digest: hashlib._Hash = field(default_factory=hashlib.sha256)
 
 
@@ -281,7 +284,9 @@ class SnapshotReceiver:
         damage: Damage,
         outbox: Outbox,
         tasks: DiskTasks,
+        clock: Callable[[], float],
     ) -> None:
+        self._clock = clock
         self._damage = damage
         self._log = log
         self._state_machine = state_machine
@@ -320,6 +325,7 @@ class SnapshotReceiver:
                 return
             self._transfer = _IncomingSnapshot(key, self._state_machine.receive_snapshot(request.size))
         transfer = self._transfer
+        transfer.expires_at = self._clock() + _ABANDONED_AFTER_SECONDS
         if request.offset != transfer.next_offset or request.offset + len(request.data) > request.size:
             self._respond(leader, request, transfer.next_offset)
             return
@@ -327,6 +333,13 @@ class SnapshotReceiver:
         transfer.next_offset += len(request.data)
         self._writing = leader, request
         self._tasks.blocking.append(partial(self._write_chunk, request))
+
+    def discard_if_abandoned(self) -> None:
+        """Delete a partly received snapshot whose term is over, or whose leader has stopped sending it."""
+        if (transfer := self._transfer) is not None and self._writing is None:
+            _, term, _ = transfer.key
+            if term != self._election.term or self._clock() > transfer.expires_at:
+                self._discard_transfer()
 
     def first_needed_index(self) -> int:
         """Return the first entry that compaction must keep. A damaged node keeps its log, because it must be able to

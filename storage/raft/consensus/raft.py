@@ -125,7 +125,7 @@ class Raft:
         self.leadership_transfer = LeadershipTransfer(log, election, replication, damage, outbox, timeouts, clock)
         self._snapshot_sender = SnapshotSender(log, state_machine, election, replication, damage, outbox, tasks, clock)
         self._snapshot_receiver = SnapshotReceiver(
-            log, state_machine, adapter, election, replication, damage, outbox, tasks
+            log, state_machine, adapter, election, replication, damage, outbox, tasks, clock
         )
         self._compaction = Compaction(
             log,
@@ -308,6 +308,7 @@ class Raft:
         nodes, reject the proposals and forward the reads to the leader."""
         replication = self.replication
         self.leadership_transfer.advance()
+        self._snapshot_receiver.discard_if_abandoned()
         if self.is_leader:
             appended = self.proposals.append_queued()
             if self._non_members and self.log.configuration.index <= replication.commit_index:

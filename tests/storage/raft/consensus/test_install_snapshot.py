@@ -7,6 +7,7 @@ import itertools
 from dataclasses import replace
 
 import msgpack
+import pytest
 from caveau.storage.raft.log import commands
 from caveau.storage.raft.transport.messages import InstallSnapshot, InstallSnapshotResponse, StaleTermResponse
 
@@ -89,3 +90,21 @@ def test_a_node_that_crashed_before_it_recorded_the_term_of_a_snapshot_follows_t
     node.receive_append(entry(10, 2), prev=9, prev_term=2, term=2, commit=10)
     node.run_cycle()
     assert node.raft.log.last_applied == 10
+
+
+@pytest.mark.parametrize(("seconds", "term", "is_kept"), [(300, 2, True), (601, 2, False), (0, 3, False)])
+def test_the_file_of_an_abandoned_transfer_is_deleted(seconds, term, is_kept):
+    node, closed = Node(), []
+    receive = node.state_machine.receive_snapshot
+
+    def receive_snapshot(size):
+        sink = receive(size)
+        sink.close = lambda: closed.append(sink)
+        return sink
+
+    node.state_machine.receive_snapshot = receive_snapshot
+    next_offset(node, FIRST_CHUNK)
+    node.now += seconds
+    node.receive_append(prev=1, prev_term=0, term=term)
+    node.run_cycle()
+    assert len(closed) == (0 if is_kept else 1)
