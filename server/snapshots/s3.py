@@ -58,6 +58,10 @@ class _Missing(StoreError):
     """There is no such object or bucket, or the object is empty."""
 
 
+class _MissingBucket(_Missing):
+    """The objects may still exist, for example at another endpoint."""
+
+
 class _Conflict(StoreError):
     """A conditional write has found an object, or another upload of it."""
 
@@ -195,7 +199,12 @@ class Bucket:
         return str((await asyncio.to_thread(read_meta, io.BytesIO(start))).get("cluster_id", ""))
 
     async def delete(self, clock: Clock, name: str) -> bool:
-        async with self._request(clock, "DELETE", name):
+        try:
+            async with self._request(clock, "DELETE", name):
+                return True
+        except _MissingBucket:
+            raise
+        except _Missing:  # AWS returns 204 for a missing object, but Google Cloud Storage returns 404
             return True
 
     async def names(self, clock: Clock, prefix: str) -> list[str]:
@@ -268,6 +277,8 @@ class Bucket:
                     delay = retries.next_delay(response.status, response.headers.get("Retry-After", ""), text)
                     if delay is None:
                         error_class = _ERROR_CLASSES.get(response.status, StoreError)
+                        if error_class is _Missing and b"<Code>NoSuchBucket</Code>" in text:
+                            error_class = _MissingBucket
                         raise error_class(f"s3://{self.name}/{key}: {_error_message(response.status, text)}")
                 await asyncio.sleep(delay)
         except TransportError as error:

@@ -22,6 +22,7 @@ class Bucket:
         self.address = ""
         self.page = 2  # The number of keys per page of a listing.
         self.full = False
+        self.is_google = False  # Whether deleting a missing object is an error.
         self.denied: set[str] = set()  # The methods that the credentials do not allow.
         self.rejected: set[str] = set()  # The methods that a faulty proxy rejects.
         self.readable = True  # Whether the credentials have s3:GetObject.
@@ -99,6 +100,8 @@ class Bucket:
             headers |= {"Content-Length": str(len(self.objects[key])), "ETag": f'"{self._etag(key)}"'}
             return web.Response(headers=headers)
         if request.method == "DELETE":
+            if self.is_google and key not in self.objects:
+                return _error(404, "NoSuchKey", "The specified key does not exist.")
             self.objects.pop(key, None)
             return web.Response(status=204)
         if key:

@@ -6,11 +6,12 @@ import asyncio
 import re
 import threading
 from collections.abc import AsyncIterator, Iterator
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import pytest
-from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, UnsupportedPath
+from caveau.common.errors import InvalidRequest, NotFound, PermissionDenied, StoreError, UnsupportedPath
 from caveau.framework.storage import LEADER_ADDRESS
 from caveau.server.snapshots.s3 import bucket_from_options as made
 from caveau.server.snapshots.schedule_routes import ScheduleParams
@@ -406,6 +407,15 @@ async def test_a_throttled_bucket_with_object_lock(server: Server) -> None:
         await take_due_snapshots(server)
         assert (await status(server))["last_snapshot_error"] == ""
         assert len(bucket.objects) == 1
+
+
+async def test_a_404_means_that_an_object_is_deleted_unless_its_bucket_is_missing(server: Server) -> None:
+    async with serving_bucket() as bucket:
+        bucket.is_google = True
+        destination = made(dict.fromkeys(ScheduleParams.specs, "") | in_bucket(bucket))
+        assert await destination.delete(server.clock, "missing.snap")
+        with pytest.raises(StoreError, match="NoSuchBucket"):
+            await replace(destination, name="other").delete(server.clock, "missing.snap")
 
 
 async def test_the_stored_secret_is_not_used_for_another_bucket_service(server: Server) -> None:
