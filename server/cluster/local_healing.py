@@ -171,10 +171,11 @@ class LocalHealer:
     @property
     def copy_defect(self) -> str:
         """Why the node is known to have no exact copy, or an empty string."""
+        # This comes first, because a verification also fails between a rekey and the snapshot that follows it.
+        if not self._engine.may_have_exact_copy:
+            return _LOG_IS_COMPACTED
         base, problem = self._verified
-        if problem and base == self._engine.retention.base:
-            return problem
-        return "" if self._engine.may_have_exact_copy else _LOG_IS_COMPACTED
+        return problem if base == self._engine.retention.base else ""
 
     def _missing_copy(self) -> dict[str, str]:
         if not self._engine.is_sole_voter:
@@ -182,7 +183,7 @@ class LocalHealer:
         if self._failure and self._health.damaged:
             return {"": f"this node cannot heal itself: {self._failure}"}
         defect = self.copy_defect
-        # Every node outgrows its first log segment. That is no problem if its own snapshot follows within seconds.
+        # Growth and rekeys remove the start of the log. That is no problem if a snapshot follows within seconds.
         if not defect or (defect == _LOG_IS_COMPACTED and not self.obstacle):
             return {}
         return {"": f"{_NO_COPY}: {'; '.join(filter(None, (defect, self.obstacle)))}"}

@@ -4,6 +4,7 @@ import asyncio
 
 import aiohttp
 import pytest
+from caveau.server.cluster.key_erasure import KeyErasure
 from caveau.tests.simulation.servers import Node
 from caveau.tests.support.waiting import eventually
 
@@ -57,3 +58,20 @@ async def test_a_node_deletes_only_its_own_leftovers_from_the_data_directory(tmp
     async with on_disk("raft", tmp_path) as server:
         await save(server)
     assert [file for file in others + leftovers if await asyncio.to_thread(file.exists)] == others
+
+
+async def test_a_verification_between_a_rekey_and_the_next_snapshot_raises_no_alarm(node):
+    core = node._process.core
+    own, core.schedules.writer.own = core.schedules.writer.own, None  # The test decides when it runs.
+    await node.write("sys/rotate/root")
+    await node.write("sys/rotate")
+
+    async def is_erased():
+        await KeyErasure(core.raft.store).run_if_due(core.seal.barrier)
+        return not node._process.ha.engine.may_have_exact_copy
+
+    await eventually(is_erased)
+    await core.storage_health.heal(after_scrub=True)
+    assert not core.problems.counts()
+    own._report("the disk is full")
+    assert "the disk is full" in core.problems.current()[0].cause
