@@ -91,7 +91,7 @@ KINDS: Final[dict[str, ProblemKind]] = {
         dismiss_path="sys/storage/restore-report",
     ),
     "restored_copy": ProblemKind(
-        "This server is a restored copy, and its original is running",
+        "This server is a copy, and its original is running",
         "If this is a test, delete the copy when you have finished. If it replaces the original, stop that one. The "
         "hold then ends after an hour, or immediately with `caveau delete sys/storage/restore-hold`.",
         "restore_hold",

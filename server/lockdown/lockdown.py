@@ -45,6 +45,7 @@ class Lockdown:
     _suspend: Callable[[], Awaitable[None]]
     _resume: Callable[[], Awaitable[None]]
     _raft_ca: CaRotation | None  # With PostgreSQL, the CA is derived from the root key.
+    _is_held: Callable[[], bool]
 
     async def start(self, shares: Sequence[str], config: ShareConfig, root_token_hash: str) -> dict[str, Any]:
         """Authorize a rekey with the current ``shares``, and return the new ones. Their verification completes it.
@@ -80,7 +81,11 @@ class Lockdown:
             except BaseException:
                 await self._seal.close_barrier()
                 raise
-        return await self._raft_ca.retire_leaked_ca() if self._raft_ca else []
+        from ..access.leases.held import LEASES_REMAIN, forget_lease_owners
+
+        warnings = await self._raft_ca.retire_leaked_ca() if self._raft_ca else []
+        forget_lease_owners()  # an error would suggest that the old keys still apply
+        return [*warnings, LEASES_REMAIN] if self._is_held() else warnings
 
 
 async def revoke_all_credentials(namespaces: Namespaces) -> None:

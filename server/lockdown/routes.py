@@ -68,7 +68,12 @@ class LockdownRoutes(RouteGroup):
         target, rekey = ("root", self.rekey) if self.seal_core.uses_shamir else ("recovery", self.rekey_recovery)
         token, config = SERVICE_PREFIX + random_id(), ShareConfig(p.secret_shares, p.secret_threshold)
         lockdown = Lockdown(
-            self.seal_core, rekey, self.suspend, self.resume, self.cluster.rotation if self.cluster else None
+            self.seal_core,
+            rekey,
+            self.suspend,
+            self.resume,
+            self.cluster.rotation if self.cluster else None,
+            self.namespaces.hooks.is_held,
         )
         started = await lockdown.start(p.keys, config, self.namespaces.tokens.hash(token))
         return {

@@ -196,6 +196,7 @@ class Intents(Folder[IntentEntry]):
         async for _, entry in self.items(self._store):
             if mount is None or entry.mount != mount.entry.uuid:
                 continue
+            await self._revocations.check_hold()  # the original may have completed the operation since
             if not self._is_in_flight(entry):
                 await self._try_recover(entry.id, fail=True)
             elif entry.holder != self._holder.id:

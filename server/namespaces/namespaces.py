@@ -304,6 +304,8 @@ class Namespaces(SharedServices):
         if namespace.tainted:
             self._begin_deletion(namespace)
             return
+        if self.hooks.is_held():
+            await (await self.tenant(namespace)).revocations.check_hold_for_all_leases()
         tainted = await self.tree.update(view, namespace, tainted=True)  # first, to conflict with any later child
         pending = await self.tree.pending(view)
         if any(map(namespace.contains, pending.values())) or self.tree.children(namespace, deep=True):

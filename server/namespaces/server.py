@@ -63,7 +63,9 @@ class ServerHooks:
     request_client_certificates: Callable[[], None]
     """Makes the listeners request TLS client certificates."""
     is_held: Callable[[], bool]
-    """Returns whether background work must wait, because this is a restored copy whose original may be running."""
+    """Returns whether background work must wait, because this is a copy whose original may be running."""
+    has_found_original: Callable[[], Awaitable[bool]]
+    """Like ``is_held``, for requests. It waits until the server has looked for its original."""
 
 
 @record_class(frozen=True, slots=True)

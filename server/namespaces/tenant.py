@@ -137,6 +137,7 @@ class Tenant:
             self.revocations_in,
             self.metrics.timing("expire.revoke"),
             self._is_holder_revoked,
+            self.hooks.has_found_original,
         )
         self.intents = Intents(namespaces, self.routing, self.expiry, self.revocations, self._tasks)
         self.passwords = PasswordPolicies(prefix)

@@ -41,6 +41,7 @@ from ...framework.trials import wants_advice
 from ...framework.vault_types import compare_request
 from ...storage.store import Transaction
 from ...storage.transaction import begin_revocation
+from ..access.leases.held import collecting_lease_owners, removes_credential
 from ..access.policy import Decision
 from ..access.requests.control_group import NeedsApproval
 from ..access.requests.envelope import is_empty
@@ -265,6 +266,8 @@ class Pipeline:
                 execution = skip_damaged(self._execute, call.tenant.store, call)
             else:
                 execution = self._execute(call.tenant.store, call)
+            if self._namespaces.hooks.is_held():
+                execution = _execute_during_hold(call, execution)
             return await (run_to_completion(execution) if call.has_external_effects else execution)
         except NeedsApproval as required_approval:
             # Like PermissionDenied, this comes from the policy check or from inside a handler (see ``uses_sudo``), and
@@ -306,6 +309,9 @@ class Pipeline:
         # 7. Parameters, unless the existence check has already parsed them
         params, warnings = parsed or call.mount.engine.load(call.route, call.captures, req.data)
         compare_request(call.route, call.captures, req.data, is_subrequest=call.request.parent is not None)
+
+        if call.route.external and removes_credential(call.route):
+            await call.tenant.revocations.check_hold()
 
         # 8. Audit of the request, and 9. Engine
         writes = after_commit is not None
@@ -522,3 +528,11 @@ async def _check_existence(req: CoreRequest, call: Call) -> tuple[Params, list[s
     if not req.existing:
         forbid_revocation_quota(call.request)
     return params, warnings
+
+
+async def _execute_during_hold(call: Call, execution: Awaitable[Response | Restart]) -> Response | Restart:
+    """Raise RevocationHeld after the commit if the request has revoked a token whose leases must remain."""
+    with collecting_lease_owners() as owners:
+        result = await execution
+    await call.tenant.revocations.revoke_held_leases_of(owners)
+    return result

@@ -206,6 +206,14 @@ class RootKey:
             return False
         return True
 
+    async def unwrap_other(self, stored_root: bytes) -> bytes:
+        """Unwrap another store's ``STORED_ROOT`` with the configured seal, or with this server's unseal key.
+
+        Raises WrongSealKey, and StoreError if the seal cannot be reached.
+        """
+        seal = ShamirSeal(await self._seal_key()) if self.uses_shamir else self.seal
+        return await seal.unwrap(stored_root)
+
     async def any_seal_unwraps(self, config: bytes, stored_root: bytes) -> bool:
         """Return whether any configured seal, or the right key shares, could unwrap another store's root key.
 

@@ -17,6 +17,7 @@ from ...storage.barrier import Barrier, encrypt_entries
 from ...storage.seal_keys import RECOVERY_KEY, SEAL_CONFIG, STORED_ROOT
 from ...storage.snapshots import Archive, State
 from ...storage.snapshots.archive import SUMS_KEY
+from ...storage.snapshots.state import read_entries
 from ..access.leases.lease import LOCKDOWN_TIME_KEY
 from ..audit.devices import DEVICE_PREFIX, Entry
 from ..mounts.layout import CLUSTER_KEY, ROOT, stored_namespaces
@@ -135,12 +136,11 @@ def encrypt_like(entry: bytes, barrier: Barrier, key: str, plaintext: bytes) -> 
 
 
 async def _own_barrier(state: State, seal: SealCore) -> Barrier:
-    """Open the snapshot's keyring. Without auto-unseal, the server's own decrypts at least the older entries."""
-    if not seal.uses_shamir:
-        with suppress(StoreError):
-            barrier = Barrier(state)
-            await barrier.unseal(await seal.mechanism.unwrap(await state.get(STORED_ROOT) or b""))
-            return barrier
+    """Open the snapshot's keyring. If the seal cannot, the server's own decrypts at least the older entries."""
+    with suppress(StoreError):
+        barrier = Barrier(state)
+        await barrier.unseal(await seal.root_key.unwrap_other(await state.get(STORED_ROOT) or b""))
+        return barrier
     return seal.barrier
 
 
@@ -149,7 +149,7 @@ async def _keys(archive: Archive, state: State, seal: SealCore) -> dict[str, str
     commands = {}
     if not await seal.root_key.current_seal_unwraps(config, root):
         commands["unseal key"] = "operator rekey"
-    elif not seal.uses_shamir and not await _has_same_recovery_key(state, seal):
+    elif not seal.uses_shamir and not await _is_current_recovery_key(await state.get(RECOVERY_KEY), seal):
         commands["recovery key"] = "operator rekey -target=recovery"
     if root != await seal.physical.get(STORED_ROOT):
         commands["root key"] = "write -f sys/rotate/root"
@@ -161,8 +161,16 @@ async def _keys(archive: Archive, state: State, seal: SealCore) -> dict[str, str
     }
 
 
-async def _has_same_recovery_key(state: State, seal: SealCore) -> bool:
-    saved, current = await state.get(RECOVERY_KEY), await seal.physical.get(RECOVERY_KEY)
+async def replaces_recovery_key(archive: Archive, seal: SealCore) -> bool:
+    """Return whether a verified snapshot and the server both have a recovery key, and these differ."""
+    (saved,) = await asyncio.to_thread(read_entries, archive.state, RECOVERY_KEY)
+    if not (saved and await seal.physical.get(RECOVERY_KEY)):
+        return False
+    return not await _is_current_recovery_key(saved, seal)
+
+
+async def _is_current_recovery_key(saved: bytes | None, seal: SealCore) -> bool:
+    current = await seal.physical.get(RECOVERY_KEY)
     if saved and current and saved != current:  # each new root key wraps it again
         with suppress(StoreError):
             return compare_digest(await seal.mechanism.unwrap(saved), await seal.mechanism.unwrap(current))

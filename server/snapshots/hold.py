@@ -1,4 +1,4 @@
-"""Keeps a restored copy from acting as the real server while the original still responds.
+"""Keeps a copy from acting as the real server while the original still responds.
 
 A copy has the original's cluster ID and credentials. It would rotate the original's passwords, revoke its leases, and
 store outdated data as the newest backup.
@@ -6,6 +6,9 @@ store outdated data as the newest backup.
 An *instance* is a server or cluster with its own storage. Its ID is in ``sys/health`` on all of its nodes, and is not
 restored. The data also names the instance that it is from, with its addresses. If the two IDs differ, the active node
 watches those addresses until no other instance has responded there for an hour.
+
+A copy of the files has the ID too. The instance therefore records its site (see ``site.py``), and a server that finds
+itself elsewhere takes a new ID. If it has only moved, it finds nobody else at the old addresses.
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from importlib import import_module
@@ -27,12 +30,14 @@ from ...common.errors import CaveauError
 from ...common.records import record_class
 from ...framework.concurrency import tasks
 from ...framework.problems import Problems
-from ...framework.stored_record import StoredRecord
+from ...framework.stored_record import StoredRecord, later_field
 from ...framework.toolkit.intact_reads import get_intact
+from ...storage.repair.location import Location
 from ...storage.store import Store
 from ..config.public_address import ADDRESS_KEY, PublicAddress
 from ..config.settings import Setting
 from ..namespaces.server import CurrentValues
+from .site import site_of
 
 _log = logging.getLogger("caveau.server.snapshots.hold")
 
@@ -40,7 +45,9 @@ INSTANCE_PREFIX: Final = "core/instance/"
 INSTANCE_KEY, ORIGIN_KEY = f"{INSTANCE_PREFIX}self", f"{INSTANCE_PREFIX}origin"
 _PROBE_INTERVAL_SECONDS: Final = 60
 _PROBE_TIMEOUT_SECONDS: Final = 10.0
+_SETTLE_SECONDS: Final = 1.0
 _MAX_SILENCE_SECONDS: Final = 3600
+_POLL_SECONDS: Final = 0.05
 _MAX_ADDRESSES: Final = 8
 _MAX_RESPONSE_BYTES: Final = 64 << 10
 
@@ -55,6 +62,10 @@ class OwnInstance(StoredRecord):
     silent_seconds: int = 0
     """For how long the probes have failed. Downtime and jumps of the clock say nothing about the original, so this
     counts probes, and is stored so that restarts cannot prolong the hold forever."""
+    site: str = later_field("", ignorable=True)
+    """Where the files of the last active node were."""
+    members: tuple[str, ...] = later_field((), ignorable=True)
+    """The Raft addresses of the cluster when that node became active."""
 
 
 @record_class(frozen=True, slots=True)
@@ -68,12 +79,23 @@ class Origin(StoredRecord):
 class RestoreHold:
     """Runs on the active node. ``setting`` has the stored record on every node."""
 
-    def __init__(self, setting: Setting[OwnInstance], current: CurrentValues, clock: Clock, problems: Problems) -> None:
+    def __init__(
+        self,
+        setting: Setting[OwnInstance],
+        current: CurrentValues,
+        clock: Clock,
+        problems: Problems,
+        location: Location | None,
+        members: Callable[[], Collection[str]],
+    ) -> None:
+        """``members`` returns the addresses in the Raft configuration, if there is one."""
+        self._location, self._members = location, members
         self._setting, self._current, self._clock, self._problems = setting, current, clock, problems
         self._instance = OwnInstance()
         self._store: Store | None = None
         self._stored: dict[str, bytes | None] = {}
         self._has_probed = False
+        self._has_new_id = False
         self._last_held_at = -inf  # on the monotonic clock
         self._save_lock = asyncio.Lock()
         self._task: asyncio.Task[None] | None = None
@@ -90,26 +112,41 @@ class RestoreHold:
         if not (address := self._instance.held_for):
             return ""
         return (
-            f"this server was restored from a snapshot of {address}, which has responded within the last hour, so it "
-            "holds back expiry, rotations and snapshot schedules"
+            f"this server has a copy of the data of {address}, which has responded within the last hour, so it holds "
+            "back expiry, revocations, rotations and snapshot schedules"
         )
+
+    async def has_found_original(self) -> bool:
+        """Like ``is_holding``, but wait for the first probe, so that a request is not rejected for a mere doubt."""
+        while self.is_holding and not self._instance.held_for:  # noqa: ASYNC110 - a probe, a release or a seal ends it
+            await asyncio.sleep(_POLL_SECONDS)
+        return self.is_holding
 
     def has_held_within(self, seconds: float) -> bool:
         return self.is_holding or self._clock.monotonic() < self._last_held_at + seconds
 
     async def open(self, store: Store) -> None:
-        """Find out whether the data was restored from another instance. Call this before any background work starts."""
+        """Find out whether the data was copied from another instance. Call this before any background work starts."""
         await tasks.cancel_and_wait(self._task)  # an earlier hold stays in effect, for the jobs that are still running
         stored = {key: await get_intact(store, key) for key in (INSTANCE_KEY, ORIGIN_KEY)}
         instance = OwnInstance.load(raw) if (raw := stored[INSTANCE_KEY]) else OwnInstance(str(uuid.uuid4()))
+        site = await asyncio.to_thread(site_of, self._location) if self._location else ""
+        members = tuple(sorted(self._members()))
+        self._has_new_id = stored[INSTANCE_KEY] is not None and _has_moved(instance, site, members)
         if raw := stored[ORIGIN_KEY]:
-            if (origin := Origin.load(raw)).instance_id != instance.id:
+            origin = Origin.load(raw)
+            is_restored = origin.instance_id != instance.id
+            if is_restored or self._has_new_id:
                 public = PublicAddress.load(await get_intact(store, ADDRESS_KEY) or b"{}")
                 watched = _distinct((public.url, *origin.addresses, *instance.watched))
-                instance = replace(instance, watched=watched, silent_seconds=0)
+                silent_seconds = 0 if is_restored else instance.silent_seconds
+                instance = replace(instance, watched=watched, silent_seconds=silent_seconds)
         elif not (stored[INSTANCE_KEY] or self._current.config.api_addr):
             await self.close()  # no copy could find this server
             return
+        instance = replace(
+            instance, id=str(uuid.uuid4()) if self._has_new_id else instance.id, site=site, members=members
+        )
         self._instance, self._store, self._stored, self._has_probed = instance, store, stored, False
         with suppress(CaveauError):  # a full disk must not keep the server sealed, and ``_run`` tries again
             await self._save()
@@ -137,9 +174,9 @@ class RestoreHold:
 
     def _stop_watching(self, cause: str) -> None:
         if self._instance.held_for:
-            _log.warning("%s, so expiry, rotations and snapshot schedules resume", cause)
+            _log.warning("%s, so expiry, revocations, rotations and snapshot schedules resume", cause)
             self._last_held_at = self._clock.monotonic()
-        self._instance = OwnInstance(self._instance.id)
+        self._instance = replace(self._instance, watched=(), held_for="", silent_seconds=0)
 
     async def _run(self) -> None:
         job = self._problems.job("maintenance", "restore hold")
@@ -154,7 +191,12 @@ class RestoreHold:
     async def _probe(self) -> None:
         if not self._instance.watched:
             return
-        address = await _find_other_instance(self._instance, self._current.cluster["cluster_id"])
+        # Until a new ID is stored, which a full disk can prevent, this server itself responds with the former one.
+        own_ids, cluster_id = {self._instance.id, self._setting.value.id}, self._current.cluster["cluster_id"]
+        address = await _find_other_instance(self._instance.watched, own_ids, cluster_id)
+        if address and self._has_new_id and not self._has_probed:  # and so do its workers, for a moment longer
+            await asyncio.sleep(_SETTLE_SECONDS)
+            address = await _find_other_instance((address,), own_ids, cluster_id)
         if not (instance := self._instance).watched:  # released meanwhile
             return
         silent_seconds = instance.silent_seconds + (_PROBE_INTERVAL_SECONDS if self._has_probed else 0)
@@ -180,13 +222,22 @@ class RestoreHold:
                 self._setting.set(instance)
 
 
+def _has_moved(instance: OwnInstance, site: str, members: Collection[str]) -> bool:
+    """Return whether the data may be a copy of that which the last active node has used."""
+    if len(members) > 1:
+        # The site changes with every failover. Copies form a cluster of their own only at other addresses, because
+        # they would otherwise be talking to the original's nodes.
+        return bool(instance.members) and set(instance.members).isdisjoint(members)
+    return site != instance.site
+
+
 def _distinct(addresses: Sequence[str]) -> tuple[str, ...]:
     urls = (address.rstrip("/") for address in addresses if address.startswith(("http://", "https://")))
     return tuple(dict.fromkeys(urls))[:_MAX_ADDRESSES]
 
 
-async def _find_other_instance(own: OwnInstance, cluster_id: str) -> str:
-    """Return a watched address at which another instance of the cluster responds, or ""."""
+async def _find_other_instance(addresses: Sequence[str], own_ids: Collection[str], cluster_id: str) -> str:
+    """Return an address at which another instance of the cluster responds, or ""."""
     from ...common.trust import client_context
     from ...framework.clients.http_client import HttpClient, TransportError
 
@@ -204,11 +255,11 @@ async def _find_other_instance(own: OwnInstance, cluster_id: str) -> str:
             match orjson.loads(response.body):
                 # A node of this instance has no ID between a restore and the commit of the new one.
                 case {"cluster_id": str(cluster), "caveau_instance_id": str(instance_id)}:
-                    return cluster == cluster_id and instance_id not in ("", own.id)
+                    return cluster == cluster_id and instance_id not in ("", *own_ids)
         return False
 
     try:
-        results = await asyncio.gather(*map(is_other, own.watched))
+        results = await asyncio.gather(*map(is_other, addresses))
     finally:
         await http.close()
-    return next((address for address, result in zip(own.watched, results, strict=True) if result), "")
+    return next((address for address, result in zip(addresses, results, strict=True) if result), "")

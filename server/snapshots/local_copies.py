@@ -10,30 +10,39 @@ import asyncio
 import logging
 import os
 import shutil
+from collections.abc import Callable
 from contextlib import suppress
 from glob import escape
 from pathlib import Path
 from secrets import token_hex
-from typing import Final, Self
+from typing import TYPE_CHECKING, Final, Self
 
 from ...common.host.files import describe_os_error, sync_path
 from ...common.host.paths import exists, is_directory, list_directory
-from ...framework.storage import ReadView
+from ...framework.storage import ReadView, Snapshots
 from ...storage.repair.location import location_of
 from ...storage.repair.replacement import REPORT_FILE_NAME
 from ..lockdown.lockdown import LOCKDOWN_ID_KEY
 from ..seal.unseal import SealCore
 from .target import file_name, time_in_name
 
+if TYPE_CHECKING:
+    from ...storage.snapshots import Scratch
+
 _log = logging.getLogger("caveau.server.snapshots.local_copies")
 
 UNDO_DAYS: Final = 30
+PARTIAL_SUFFIX: Final = ".part"
+_PROTECTED_SECONDS: Final = 86400
+"""An owner who tries several snapshots needs the first undo snapshot most, so later restores must not displace it."""
 _UNDO_PREFIX: Final = "before-restore-"
 _CHECK_INTERVAL_SECONDS: Final = 600.0
 
 
 class LocalCopies:
-    def __init__(self, seal: SealCore) -> None:
+    def __init__(self, seal: SealCore, scratch: Callable[[], Scratch]) -> None:
+        """``scratch`` imports the code for snapshots, so it is called only if there is something to delete."""
+        self._physical, self._scratch = seal.physical, scratch
         self._clock, self._problems, self._location = seal.clock, seal.problems, location_of(seal.physical)
         self._lockdown_id = ""  # the last one that this process has seen
         self._undeleted: dict[str, str] = {}  # causes, by path
@@ -58,11 +67,32 @@ class LocalCopies:
         """
         return self._side_file(file_name(_UNDO_PREFIX + token_hex(4), self._clock.time(), suffix))
 
+    def displaceable_undo_files(self) -> list[Path]:
+        """Return the undo snapshots that may make room for a new one, oldest first. This blocks."""
+        cutoff = self._clock.earliest() - _PROTECTED_SECONDS
+        times = {file: time_in_name(file.name) for file in self._side_files(_UNDO_PREFIX)}
+        return sorted((file for file, time in times.items() if 0 < time <= cutoff), key=times.__getitem__)
+
     async def maintain(self) -> None:
-        """Call ``delete_expired`` regularly, until cancelled."""
+        """Delete what a crash has left, and then call ``delete_expired`` regularly, until cancelled.
+
+        This must not run while the server is suspended, which is when a restore writes its undo snapshot.
+        """
+        with self._problems.job("cleanup", "snapshot files").attempt("a temporary file could not be deleted"):
+            await asyncio.to_thread(self._delete_partial_files)
+            if await asyncio.to_thread(self._has_scratch_files):
+                await asyncio.to_thread(self._scratch().delete_leftovers)
         while True:
             await self.delete_expired()
             await asyncio.sleep(_CHECK_INTERVAL_SECONDS)
+
+    def _delete_partial_files(self) -> None:
+        for file in self._side_files(_UNDO_PREFIX):
+            if file.suffix == PARTIAL_SUFFIX:
+                file.unlink(missing_ok=True)
+
+    def _has_scratch_files(self) -> bool:
+        return isinstance(self._physical, Snapshots) and bool(list_directory(self._physical.scratch, "*"))
 
     async def delete_expired(self) -> None:
         """Delete the expired undo snapshots, and retry what a lockdown could not delete."""

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Collection, Mapping
 from contextlib import closing, suppress
 from functools import cached_property, partial
 from hmac import compare_digest
@@ -44,6 +44,7 @@ from .comparison import (
     encrypt_for,
     encrypt_like,
     is_of_same_cluster,
+    replaces_recovery_key,
     schedules_to_keep,
     undone_by,
 )
@@ -76,6 +77,11 @@ _OLD_SHARES_MESSAGE = (
 _LOCKDOWN_MESSAGE = (
     "the snapshot is from before a lockdown, so the leaked keys and tokens would work again; to restore it anyway, "
     "use `caveau operator raft snapshot restore -force` (the snapshot-force API), and then repeat the lockdown"
+)
+_RECOVERY_KEY_MESSAGE = (
+    "the snapshot has different recovery keys, which would work again, while the current ones would not; to restore it "
+    "anyway, use `caveau operator raft snapshot restore -force` (the snapshot-force API), and then replace them with "
+    "`caveau operator rekey -target=recovery`"
 )
 _KEPT_MESSAGE = (
     "The snapshot schedule %s keeps its current settings, because those in the snapshot would delete its files sooner."
@@ -247,9 +253,9 @@ class ServerSnapshots:
         """Verify the snapshot in ``content``, replace the whole store with it, and return messages about the effects.
 
         Without ``force``, the snapshot must come from this server or its cluster, and must be newer than the last
-        lockdown and the last change of the unseal keys. During the switch, the server responds as if it were sealed. It
-        stays sealed if its keys do not match the restored data. Raises InvalidRequest, RequestTooLarge, Sealed or
-        StoreError, in which case nothing is changed.
+        lockdown and the last change of the unseal or recovery keys. During the switch, the server responds as if it
+        were sealed. It stays sealed if its keys do not match the restored data. Raises InvalidRequest, RequestTooLarge,
+        Sealed or StoreError, in which case nothing is changed.
 
         ``authorize`` is called immediately before the switch, because an upload has no time limit and an older snapshot
         would undo the revocation of the caller's access. Without it, the server must still be uninitialized then.
@@ -275,6 +281,8 @@ class ServerSnapshots:
             undone = {} if authorize is None else await undone_by(unpacked, seal)
             if LOCKDOWN in undone and not force:
                 raise InvalidRequest(_LOCKDOWN_MESSAGE)
+            if not force and await replaces_recovery_key(unpacked, seal):
+                raise InvalidRequest(_RECOVERY_KEY_MESSAGE)
             kept = [] if authorize is None else await schedules_to_keep(unpacked, seal)
             for schedule in kept:
                 undone.pop(f"schedule {schedule.name}", None)
@@ -298,11 +306,14 @@ class ServerSnapshots:
             await seal.auto_unseal()
         return [*undone.values(), *(_KEPT_MESSAGE % schedule.name for schedule in kept), *lost.warnings(), *undo]
 
-    def _check_space_for_restore(self, state: Path) -> None:
-        """Raise RequestTooLarge in advance, because a local store cannot give up halfway without failing others."""
+    def _check_space_for_restore(self, state: Path, freed_bytes: int = 0) -> None:
+        """Raise RequestTooLarge in advance, because a local store cannot give up halfway without failing others.
+
+        ``freed_bytes`` is by how much the free space will have grown.
+        """
         if isinstance(self.store, HasDataFile):
             with rejecting_if_full(state.parent):
-                check_free_space(state, _RESTORE_COPIES * state.stat().st_size)
+                check_free_space(state, _RESTORE_COPIES * state.stat().st_size, freed_bytes)
 
     async def _check_complete(self, archive: Archive) -> None:
         """Raise InvalidRequest if a snapshot is marked as incomplete, or has an entry that does not decrypt.
@@ -348,10 +359,14 @@ class ServerSnapshots:
             plaintexts |= self._kept_entries(archive.meta)
             plaintexts |= {CONFIG_PREFIX + schedule.name: schedule.dump() for schedule in kept}
         entries = await encrypt_for(archive, self._seal, plaintexts | await lost.compare(archive))
-        await _prepare_state(archive, entries)
+        # The snapshot's own marker stays valid only if this server, which knows what happened since, has it too.
+        had_no_namespaces = await self._seal.physical.get(NO_NAMESPACES) is not None
+        await _prepare_state(archive, entries, keep=(NO_NAMESPACES,) if had_no_namespaces else ())
         undo: list[str] = []
 
         async def save_and_switch() -> int:
+            if had_no_namespaces and await self._seal.physical.get(NO_NAMESPACES) is None:
+                raise InvalidRequest("a namespace was created during the restore, so nothing was restored: try again")
             # The server is suspended by now, so no acknowledged write is missing from the undo snapshot.
             if self._copies is not None:
                 check_space = partial(self._check_space_for_restore, archive.state)
@@ -417,13 +432,13 @@ class ServerSnapshots:
     def _precheck_keys(self, archive: Archive) -> None:
         """Like ``_check_keys``, but leave a snapshot with a term after the first to ``_is_of_this_cluster``."""
         # The earlier formats contain a database file, which SQLite must not open before it is authenticated.
-        if self._seal.uses_shamir or DATABASE.encode() in archive.sums or int.from_bytes(archive.sealed[:4]) <= 1:
+        if DATABASE.encode() in archive.sums or int.from_bytes(archive.sealed[:4]) <= 1:
             self._check_keys(archive)
 
     async def _is_of_this_cluster(self, archive: Archive) -> bool:
         """Return whether the snapshot's own keyring authenticates it, and starts with this server's first key.
 
-        With auto-unseal, a new root key adds a term, which a server with older data lacks. The seal alone proves
+        A rotation or a new root key adds a term, which a server with older data lacks. The seal alone proves
         nothing, because it may also serve other clusters. Whoever has the first key can pass ``_check_keys`` anyway.
         """
         config, root, keyring = await asyncio.to_thread(read_entries, archive.state, SEAL_CONFIG, STORED_ROOT, KEYRING)
@@ -432,7 +447,7 @@ class ServerSnapshots:
             if not (config and root and keyring and await root_key.current_seal_unwraps(config, root)):
                 return False
             await barrier.physical.commit({KEYRING: keyring})
-            await barrier.unseal(await root_key.seal.unwrap(root))
+            await barrier.unseal(await root_key.unwrap_other(root))
             has_first_key = compare_digest(barrier.keyring.terms[1].key, self._seal.barrier.keyring.terms[1].key)
             return has_first_key and barrier.decrypt(SUMS_KEY, archive.sealed) == archive.sums
         return False
@@ -462,14 +477,15 @@ class ServerSnapshots:
             raise PermissionDenied(hint="this pod accepts a snapshot only through kubectl exec or kubectl port-forward")
 
 
-async def _prepare_state(archive: Archive, entries: Mapping[str, bytes]) -> None:
-    """Delete from an unpacked snapshot what must not be restored, and add these encrypted entries."""
+async def _prepare_state(archive: Archive, entries: Mapping[str, bytes], keep: Collection[str] = ()) -> None:
+    """Delete from an unpacked snapshot what must not be restored, except ``keep``, and add these encrypted entries."""
     state = await asyncio.to_thread(State, archive.state, is_verified=True)
     try:
         deletions = await void_ledgers(state)
     finally:
         await state.close()
-    await asyncio.to_thread(change_entries, archive.state, {**NOT_RESTORED, **deletions, **entries})
+    not_restored = {key: None for key in NOT_RESTORED if key not in keep}
+    await asyncio.to_thread(change_entries, archive.state, {**not_restored, **deletions, **entries})
 
 
 def _verify_rows(rows: StoredRows, barrier: Barrier) -> tuple[Survey, bool, dict[str, int]]:

@@ -91,7 +91,7 @@ class Components(LocalServer):
         self._quotas = Setting(Quotas, Quotas.load, *QUOTA_KEYS)
         self._time = Setting(lambda: self.timekeeper, lambda view, keeper: keeper.follow(view), CLOCK_KEY)
         self.instance = Setting.of(OwnInstance, INSTANCE_KEY)
-        self.local_copies = None if is_worker or config.is_dev else LocalCopies(seal)
+        self.local_copies = None if is_worker or config.is_dev else LocalCopies(seal, lambda: self.snapshots.scratch)
         if copies := self.local_copies:
             self._last_lockdown = Setting(lambda: copies, lambda view, _: copies.follow(view), LOCKDOWN_ID_KEY)
         self.settings = [value for value in vars(self).values() if isinstance(value, Setting)]
@@ -121,7 +121,9 @@ class Components(LocalServer):
         self.core_engines: dict[str, Callable[[Context], Engine]] = {}  # additional types, for tests
         self.on_public_address: Callable[[], None] = lambda: None  # called after it was loaded or changed
         self.unstored_abandoned: dict[str, bytes] = {}  # the credentials that a restore could not list in its data
-        self.restore_hold = RestoreHold(self.instance, self.current, self.clock, self.problems)
+        self.restore_hold = RestoreHold(
+            self.instance, self.current, self.clock, self.problems, location_of(physical), self._raft_addresses
+        )
         self.schedules = Schedules(lambda: self.snapshots, self.seal, self.metrics, self.restore_hold)
         self.storage_monitor = StorageMonitor(
             self.seal, self.lost_writes, self.metrics, self.current, lambda: self.role, lambda: self.namespaces,
@@ -167,6 +169,10 @@ class Components(LocalServer):
     @property
     def client_counter(self) -> ClientCounter | None:
         return None if self.pipeline is None else self.pipeline.clients
+
+    def _raft_addresses(self) -> list[str]:
+        servers = self.raft.store.driver.status.configuration.servers if self.raft else ()
+        return [server.address for server in servers]
 
     def _events(self) -> Events | None:
         return None if self.namespaces is None else self.namespaces.events

@@ -59,4 +59,5 @@ def namespace_hooks(server: Components) -> ServerHooks:
         delete_webhooks=delete_webhooks,
         request_client_certificates=request_client_certificates,
         is_held=lambda: server.restore_hold.is_holding,
+        has_found_original=server.restore_hold.has_found_original,
     )

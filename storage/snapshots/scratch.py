@@ -25,7 +25,7 @@ _UNPACKED_SIZE_FACTOR = 2
 
 
 class Scratch:
-    """Creates private temporary directories below ``root``. Leftovers from a crash are deleted on first use."""
+    """Creates private temporary directories below ``root``."""
 
     def __init__(self, root: Path, *, removes_root: bool = False) -> None:
         """Use ``root``, which no other server may use.
@@ -50,13 +50,18 @@ class Scratch:
             await asyncio.wait([creating])  # the thread continues if this is cancelled
             await asyncio.to_thread(self._remove_directory, directory)
 
-    def _create_directory(self, directory: Path) -> None:
-        """Create a directory, after removing leftovers if this is the first use."""
+    def delete_leftovers(self) -> None:
+        """Delete the directories of earlier processes, unless that has been done. This blocks."""
         with self._clearing:
             if not self._cleared:
                 for leftover in list_directory(self._root, "[0-9a-f]" * 2 * _NAME_BYTES):
                     shutil.rmtree(leftover, ignore_errors=True)
                 self._cleared = True
+        self._remove_empty_root()
+
+    def _create_directory(self, directory: Path) -> None:
+        self.delete_leftovers()  # afterwards, they could not be told from the directories in use
+        with self._clearing:
             directory.mkdir(mode=0o700, parents=True)
 
     def _remove_directory(self, directory: Path) -> None:
@@ -65,6 +70,9 @@ class Scratch:
             for path in directory.iterdir():
                 remove_gradually(path)
         shutil.rmtree(directory, ignore_errors=True)
+        self._remove_empty_root()
+
+    def _remove_empty_root(self) -> None:
         if self._removes_root:
             with self._clearing, suppress(OSError):
                 self._root.rmdir()

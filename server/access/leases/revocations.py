@@ -35,6 +35,7 @@ from ..expiry.lease_index import PAGE_SIZE, escape, unescape
 from ..tokens.entry import CUTOFFS
 from ..tokens.tokens import TokenEntry, TokenStore, token_key_of_lease
 from .abandoned import abandoned_key, abandoned_record, report_abandoned
+from .held import LEASES_REMAIN, RevocationHeld, note_lease_owners
 from .lease import (
     DAY_SECONDS,
     EXTERNAL_TIMEOUT_SECONDS,
@@ -49,6 +50,7 @@ from .leases import LEASE_KIND, Leases, token_leases_prefix
 _log = logging.getLogger("caveau.server.revocations")
 _TOKEN_LEASES_KIND, PREFIX_LEASES_KIND = "leases-of", "leases-under"  # kinds of entries in the expiry index
 _MAX_SYNC_REVOCATIONS = 500  # tokens of a disabled mount that are deleted before the response is sent
+_HOLD_POLL_SECONDS = 1.0
 _MAX_CONCURRENT_REVOCATIONS = 8  # per request
 _MAX_TRACKED_EARLY_REVOCATIONS = 10_000  # bounded, because a million revoked leases may be waiting for a database
 
@@ -74,6 +76,7 @@ class Revocations:
     _others: Callable[[str], Awaitable[Revocations | None]]
     _timing: Timing
     _is_holder_revoked: Callable[[LeaseEntry], Awaitable[bool]]
+    _is_held: Callable[[], Awaitable[bool]]
 
     def __post_init__(self) -> None:
         self._locks = NamedLocks()  # by id
@@ -89,18 +92,50 @@ class Revocations:
         self._expiry.register(_TOKEN_LEASES_KIND, job=self._expire_token_leases)
         self._expiry.register(PREFIX_LEASES_KIND, job=self._expire_under_prefix)
 
+    # During the hold on a copy
+
+    async def check_hold(self) -> None:
+        """Raise RevocationHeld if this server must not revoke anything in other systems."""
+        if await self._is_held():
+            raise RevocationHeld
+
+    async def check_hold_for_all_leases(self) -> None:
+        """Like ``check_hold``, if the namespace has a lease in another system."""
+        if await self._is_held():
+            async for id_ in self._leases.index.walk():
+                entry = await self._leases.get(IntactView(self._store), id_)
+                if isinstance(entry, LeaseEntry) and self._leases.is_external(entry):
+                    raise RevocationHeld
+
+    async def revoke_held_leases_of(self, token_keys: Sequence[str]) -> None:
+        """Revoke the leases of revoked tokens if no background job will. Raises RevocationHeld if some must remain."""
+        if not (token_keys and await self._is_held()):
+            return
+        has_remaining = False
+        for key in token_keys:
+            async for name in self._token_lease_pointers(key):
+                try:
+                    await self._revoke_by_pointer(name, key, is_expiry=False)
+                except RevocationHeld:
+                    has_remaining = True
+        if has_remaining:
+            raise RevocationHeld(LEASES_REMAIN)
+
     # On request
 
     async def revoke(self, id_: str, *, force: bool = False, is_expiry: bool = False) -> None:
         """Revoke a lease and delete it. Does nothing if it does not exist.
 
         Raises RevocationFailed if its engine fails. With ``force``, the lease is deleted anyway. ``is_expiry`` means
-        that nobody has asked for the revocation, because the lease or its token has expired.
+        that nobody has asked for the revocation, because the lease or its token has expired. Raises
+        RevocationHeld, even with ``force``.
         """
         async with self._locks(id_):
             began = perf_counter()
             entry = await self._leases.for_revocation(self._store, id_)
             external = isinstance(entry, LeaseEntry) and self._leases.is_external(entry)
+            if external:
+                await self.check_hold()
             try:
                 await (self._revoke_external if external else self._revoke_with_precedence)(id_, force, is_expiry)
                 if isinstance(entry, TokenEntry):
@@ -173,6 +208,9 @@ class Revocations:
 
     async def revoke_later(self, id_: str, *, is_expiry: bool = False) -> None:
         """Like ``revoke``, but in the background. An irrevocable lease is tried again."""
+        if not is_expiry and await self._is_held():  # nothing runs in the background
+            await self.revoke_or_expire(id_)
+            return
         await self._store.run(partial(self._make_due, id_=id_, is_expiry=is_expiry))
         self._expiry.wake()
 
@@ -259,6 +297,10 @@ class Revocations:
 
         try:
             await self.revoke_prefix(prefix, tokens=False)
+        except RevocationHeld:  # the copy was taken while the original was doing this
+            while await self._is_held():  # noqa: ASYNC110
+                await asyncio.sleep(_HOLD_POLL_SECONDS)
+            await self.revoke_or_abandon(prefix, reason)
         except RevocationFailed:
             remaining = self._leases.index.walk(_with_trailing_slash(prefix))
             try:
@@ -268,7 +310,9 @@ class Revocations:
 
     async def revoke_prefix_later(self, prefix: str) -> None:
         """Revoke all current leases under a path in the background."""
-        if prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
+        if await self._is_held():  # nothing runs in the background
+            await self.revoke_prefix(prefix, expire=True)
+        elif prefix and await self._store.get(self._leases.index.key(prefix)) is not None:
             await self.revoke_later(prefix)
         else:
             await self._store.run(self._begin_prefix_revocation, RERUNS, prefix)
@@ -474,6 +518,8 @@ async def schedule_token_lease_revocation(
             view.put(_revoked_token_key(key), b"")
     if owners:
         on_commit(view, expiry_index.wakeup.set)
+        if not is_expiry:
+            note_lease_owners(view, owners)
 
 
 def _revoked_token_key(token_key: str) -> str:

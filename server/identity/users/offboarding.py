@@ -24,6 +24,7 @@ from ....common.errors import (
 from ....framework import Response, update
 from ....framework.toolkit.kv_backend import noop_handler
 from ....storage.store import Store
+from ...access.leases.held import RevocationHeld, forget_lease_owners
 from ...access.requests.privileged import with_root_view
 from ...access.requests.request import CoreRequest
 from ...access.requests.routing import Routing
@@ -206,6 +207,8 @@ class Offboarding:
                 try:
                     await self.revoke_lease(*lease)
                     del pending[lease]
+                except RevocationHeld as error:
+                    pending[lease] = leases[lease] | {"reason": str(error)}
                 except CaveauError as error:
                     cause = str(error) if leases[lease]["name"] else "its revocation failed"
                     pending[lease] = leases[lease] | {"reason": f"{cause}; the server will keep retrying"}
@@ -216,6 +219,7 @@ class Offboarding:
                 self.start_task(worker(), "revoke leases of an offboarded user") for _ in range(_CONCURRENT_REVOCATIONS)
             ]
             await asyncio.wait(workers, timeout=_LEASE_WAIT_SECONDS)
+        forget_lease_owners()  # an error would discard the report, which cannot be requested again
         report.update(not_revoked=[*remaining, *pending.values()], revoked_leases=len(leases) - len(pending))
         # The background revocation may have come first, so only the list of problems has the outcome.
         paths = {namespace.id: namespace.path for namespace in self.routing.tree}

@@ -3,11 +3,12 @@
 import asyncio
 import random
 import secrets
+import shutil
 from contextlib import asynccontextmanager
 
 import pytest
 from aiohttp import web
-from caveau.server.snapshots import hold
+from caveau.server.snapshots import hold, site
 from caveau.tests.simulation.servers import poll, three_servers
 
 pytestmark = pytest.mark.simulated
@@ -155,6 +156,27 @@ async def test_a_second_restore_and_a_copy_of_the_copy_wait_too(tmp_path, short_
         await trial.assert_held(second)
 
 
+@pytest.mark.parametrize("is_other_machine", [False, True])
+async def test_a_copied_directory_waits_but_its_restarted_original_does_not(tmp_path, short_hour, is_other_machine):
+    async with trial_in(tmp_path) as trial:
+        original, copy = trial.original, trial.servers.add_spare("copy")
+        await original.write("ssh/creds/a", ip="10.0.0.1")
+        await original.stop()
+        await asyncio.to_thread(shutil.copytree, original.home / "data", copy.home / "data")
+        copy.retries_join, copy.token, copy.name = False, original.token, original.name
+        trial.servers.skip(30)
+        with pytest.MonkeyPatch.context() as patch:
+            if is_other_machine:
+                patch.setattr(site, "_machine", lambda: ["a new network card"])
+            await original.start()
+            await trial.unseal(original)
+        await copy.start()
+        await trial.servers.unseal("copy")
+        await asyncio.sleep(2 * PROBE_SECONDS)
+        assert (await trial.has_revoked(original), "restored_copy" in original.problems.counts()) == (True, False)
+        assert (await trial.has_revoked(copy), "restored_copy" in copy.problems.counts()) == (False, True)
+
+
 async def test_a_cluster_recognizes_its_own_nodes_at_the_old_address(tmp_path, short_hour):
     async with trial_in(tmp_path, "abc") as trial:
         servers = trial.servers
@@ -174,7 +196,7 @@ async def test_a_cluster_recognizes_its_own_nodes_at_the_old_address(tmp_path, s
         await trial.restore(leader)
         await asyncio.sleep(2 * PROBE_SECONDS)
         await trial.assert_resumes(servers.nodes[await servers.leader()])
-        assert not any("was restored from a snapshot of" in node.log for node in servers.nodes.values())
+        assert not any("has a copy of the data of" in node.log for node in servers.nodes.values())
 
 
 @pytest.mark.parametrize("body", [b"<html>", b"[]", b'{"cluster_id": "other", "caveau_instance_id": "1"}'])
@@ -231,3 +253,13 @@ async def test_the_hold_outlasts_any_faults_and_then_ends(tmp_path, short_hour, 
             await disturb(copy)
             await asyncio.sleep(rng.uniform(0.35, 0.5) * SHORT_HOUR)
         await trial.assert_resumes(copy)
+
+
+async def test_a_failover_keeps_the_instance_id_so_that_no_lagging_node_looks_like_an_original(tmp_path):
+    async with three_servers(tmp_path) as servers:
+        old = servers.nodes[await servers.leader()]
+        instance_id = (await old.get("sys/health"))[1]["caveau_instance_id"]
+        await old.stop()
+        new = servers.nodes[await servers.leader()]
+        await asyncio.sleep(PROBE_SECONDS)
+        assert (await new.get("sys/health"))[1]["caveau_instance_id"] == instance_id

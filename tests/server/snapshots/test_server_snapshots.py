@@ -105,13 +105,44 @@ async def test_a_download_fails_rather_than_end_with_the_keys_of_another_cluster
             _ = [chunk async for chunk in download]
 
 
-async def test_after_a_restore_the_namespace_of_a_request_is_never_ignored(server: Server) -> None:
-    """Namespaces may have been created after the snapshot was taken."""
+async def test_a_restore_ignores_the_namespace_header_only_if_neither_side_has_had_a_namespace(server: Server) -> None:
     await put(server, "app", "before")
+    without_namespaces = await save(server)
+    await restore(server, without_namespaces)
     assert (await server.call("read", "kv-v2/data/app", namespace="a/")).data
-    await restore(server, await save(server))
-    with pytest.raises(NotFound, match="namespace not found"):
-        await server.call("read", "kv-v2/data/app", namespace="a/")
+    await server.call("update", "sys/namespaces/a")
+    for _ in range(2):
+        await restore(server, without_namespaces)
+        with pytest.raises(NotFound, match="namespace not found"):
+            await server.call("read", "kv-v2/data/app", namespace="a/")
+
+
+async def test_a_namespace_that_is_created_during_a_restore_stops_it(server: Server) -> None:
+    content = await save(server)
+
+    async def authorize() -> None:
+        await server.call("update", "sys/namespaces/a")
+
+    with pytest.raises(InvalidRequest, match="a namespace was created during the restore"):
+        await server.core.snapshots.restore(in_chunks(content), authorize, force=False)
+    assert (await server.call("read", "sys/namespaces/a")).data
+
+
+async def test_only_a_forced_restore_brings_back_a_replaced_recovery_key(tmp_path: Path) -> None:
+    async with on_disk("sqlite", tmp_path / "data", start=False) as server:
+        seal = SealGroup({"static": StaticSeal("a", {"a": bytes(32)})})
+        server.core = Core(ServerConfig(), server.store, seal, clock=server.clock)
+        keys = await initialize(server.core.seal, recovery_shares=1, recovery_threshold=1)
+        server.root = keys["root_token"]
+        content = await save(server)
+        await server.call("update", "sys/rotate/root")  # which only wraps the recovery key again
+        await restore(server, content)
+        rekey = await server.call("update", "sys/rekey-recovery-key/init", {"secret_shares": 1, "secret_threshold": 1})
+        share = {"nonce": rekey.data["nonce"], "key": keys["recovery_keys"][0]}
+        await server.call("update", "sys/rekey-recovery-key/update", share)
+        with pytest.raises(InvalidRequest, match="different recovery keys"):
+            await restore(server, content)
+        await restore(server, content, force=True)
 
 
 async def test_restored_data_survives_a_seal(server: Server) -> None:

@@ -190,3 +190,53 @@ async def test_a_dev_server_saves_nothing(tmp_path):
     async with on_disk("sqlite", tmp_path / "data", is_dev=True) as server:
         await restore(server, await save(server))
     assert not await undo_files(tmp_path)
+
+
+async def test_the_undo_needs_no_force_after_a_rotation(server):
+    snapshot = await save(server)
+    await server.call("update", "sys/rotate")
+    await put(server, "app", "newer")
+    message = await restore_with_advice(server, snapshot)
+    await server.call("update", "sys/rotate")  # a different key with the same number
+    await restore(server, await named_file(message))
+    assert await value(server, "app") == "newer"
+
+
+@pytest.mark.parametrize(
+    ("age", "old_bytes", "is_displaced"), [(2 * DAY, 12 << 20, True), (60, 12 << 20, False), (2 * DAY, 1, False)]
+)
+@pytest.mark.parametrize("kind", ["sqlite"], indirect=True)  # Raft allocates its log at unpredictable times
+async def test_an_old_undo_snapshot_makes_room_only_if_that_is_enough(server, tmp_path, age, old_bytes, is_displaced):
+    server.core.schedules.writer.own = None  # it would compete for the space
+    snapshot = await save(server)
+    await put(server, "app", newer := os.urandom(300_000).hex())
+    for number in range(9):
+        await put(server, f"large-{number}", os.urandom(300_000).hex())
+    old = await asyncio.to_thread(server.core.local_copies.new_undo_file, ".snap")
+    await asyncio.to_thread(old.write_bytes, bytes(old_bytes))
+    server.clock.advance(age)
+    with small_disk(tmp_path, 2 << 20):
+        message = await restore_with_advice(server, snapshot)
+    assert (old.name in message, old not in await undo_files(tmp_path)) == (is_displaced, is_displaced)
+    if is_displaced:
+        await restore(server, await named_file(message))
+        assert await value(server, "app") == newer
+
+
+async def test_the_files_of_a_killed_restore_are_deleted_after_the_next_start(kind, tmp_path):
+    async with on_disk(kind, tmp_path / "data") as first:
+        complete = await asyncio.to_thread(first.core.local_copies.new_undo_file, ".snap")
+        scratch = await asyncio.to_thread(lambda: first.store.scratch / ("0" * 16))
+
+    def leave_files():
+        scratch.mkdir(parents=True)
+        for file in (complete, Path(f"{complete}.part"), scratch / "state.sqlite3"):
+            file.touch()
+
+    async def is_clean():
+        return await undo_files(tmp_path) == [complete] and not await asyncio.to_thread(scratch.exists)
+
+    await asyncio.to_thread(leave_files)
+    async with on_disk(kind, tmp_path / "data", start=False) as server:
+        await server.core.seal.unseal(first.keys[0])
+        await eventually(is_clean)

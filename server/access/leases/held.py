@@ -1,0 +1,59 @@
+"""Makes a request fail if the hold on a copy keeps it from revoking something in another system.
+
+The tokens of the copy are its own, so they are revoked anyway. Many routes do that, and none of them waits for the
+leases. The tokens that have leases are therefore collected for the whole request, and checked at its end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
+from functools import partial
+from typing import Final
+
+from ....common.errors import InvalidRequest
+from ....framework.routes import Route
+from ....framework.storage import View
+from ....storage.transaction import on_commit
+
+_HOLD: Final = (
+    "this server is a copy whose original is running, so the restore hold keeps it from revoking credentials in other "
+    "systems; revoke them on the original, or end the hold with `caveau delete sys/storage/restore-hold`"
+)
+LEASES_REMAIN: Final = f"the request was applied and its tokens are revoked, but their leases remain valid: {_HOLD}"
+
+_lease_owners: ContextVar[list[str] | None] = ContextVar("lease_owners", default=None)
+
+
+class RevocationHeld(InvalidRequest):
+    """Unlike after RevocationFailed, the other system has not been contacted, and no attempt is counted."""
+
+    def __init__(self, message: str = _HOLD) -> None:
+        super().__init__(message)
+
+
+def removes_credential(route: Route) -> bool:
+    """Return whether an ``external`` route deletes a credential, or invalidates it by replacing it."""
+    segments = route.template.split("/")
+    is_rotation = any(segment.startswith("rotate") or segment == "check-in" for segment in segments)
+    return route.op == "delete" or is_rotation
+
+
+@contextmanager
+def collecting_lease_owners() -> Iterator[list[str]]:
+    """Collect the keys of the tokens with leases that the block revokes, including in the tasks that it starts."""
+    owners: list[str] = []
+    with _lease_owners.set(owners):
+        yield owners
+
+
+def note_lease_owners(view: View, keys: Sequence[str]) -> None:
+    if (owners := _lease_owners.get()) is not None:
+        on_commit(view, partial(owners.extend, keys))
+
+
+def forget_lease_owners() -> None:
+    """Keep the current request from failing, because its response says which leases remain."""
+    if (owners := _lease_owners.get()) is not None:
+        owners.clear()
