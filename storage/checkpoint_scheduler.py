@@ -23,6 +23,7 @@ import aiosqlite
 
 from ..framework.metrics import Key, Timing
 from .checkpointer import Checkpointer
+from .table import sqlite_store_error
 
 _log = logging.getLogger(__name__)
 
@@ -110,7 +111,7 @@ class CheckpointScheduler:
         try:
             await asyncio.get_running_loop().run_in_executor(self._thread, self._checkpointer.empty_wal)
         except sqlite3.Error as error:
-            _log.warning("failed to checkpoint the write-ahead log: %s", error)
+            self._log_failure(error)
 
     async def _checkpoint_in_background(self) -> None:
         """Run a checkpoint, and record whether the WAL is long enough that the writer must wait for the next one."""
@@ -129,7 +130,10 @@ class CheckpointScheduler:
         try:
             pages, _ = await asyncio.get_running_loop().run_in_executor(self._thread, self._checkpointer.checkpoint)
         except sqlite3.Error as error:
-            _log.warning("failed to checkpoint the write-ahead log: %s", error)
+            self._log_failure(error)
             return 0
         self._durations.observe(perf_counter() - started)
         return pages
+
+    def _log_failure(self, error: sqlite3.Error) -> None:
+        _log.warning("failed to checkpoint the write-ahead log: %s", sqlite_store_error(self._checkpointer.path, error))

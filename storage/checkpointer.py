@@ -20,6 +20,7 @@ class Checkpointer:
 
     def __init__(self, path: Path) -> None:
         """Create this before the first commit of the writing connection, which must have ``wal_autocheckpoint = 0``."""
+        self.path = path
         self._connection = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
         self._connection.execute("PRAGMA checkpoint_fullfsync = ON")
         self._pages = 0, 0

@@ -56,6 +56,7 @@ from .table import (
     as_ciphertext,
     build_insert,
     connect,
+    copy_error,
     sqlite_store_error,
 )
 from .unknown_settings import warn_of_unknown
@@ -263,7 +264,7 @@ class SqliteStore:
         try:
             return await asyncio.to_thread(write)
         except (OSError, sqlite3.Error) as error:
-            raise sqlite_store_error(Path(path), error) from error
+            raise copy_error(self._path, Path(path), error) from error
 
     @asynccontextmanager
     async def restoring(self, path: str) -> AsyncIterator[Callable[[], Awaitable[int]]]:

@@ -264,6 +264,16 @@ def sqlite_store_error(path: Path, error: BaseException) -> StoreError:
     return DamagedFile(path, message) if is_corruption(error) else StoreError(message)
 
 
+def copy_error(source: Path, target: Path, error: BaseException) -> StoreError:
+    """Like ``sqlite_store_error``, for copying a database. SQLite does not say which of the two files has failed.
+
+    Damage is that of ``source`` even if it is noticed in ``target``, because the pages are copied unchanged.
+    """
+    of_source = sqlite_store_error(source, error)
+    is_unreadable = isinstance(of_source, DamagedFile) or getattr(error, "sqlite_errorname", "") == "SQLITE_IOERR_READ"
+    return of_source if is_unreadable else sqlite_store_error(target, error)
+
+
 def is_corruption(error: BaseException) -> bool:
     """Return whether an error of SQLite means that the database file is damaged, or has an unreadable block."""
     name = str(getattr(error, "sqlite_errorname", ""))

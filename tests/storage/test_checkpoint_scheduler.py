@@ -11,6 +11,8 @@ import pytest
 from caveau.storage.checkpoint_scheduler import CheckpointScheduler
 from caveau.storage.sqlite import SqliteStore
 
+from .full_disk import file_size_limit
+
 
 @pytest.fixture
 async def store(tmp_path: Path) -> AsyncIterator[SqliteStore]:
@@ -56,10 +58,20 @@ async def test_a_failed_checkpoint_loses_nothing(
             await store.commit({"a": os.urandom(1 << 20)})
         if (checkpointing := checkpoints(store)._task) is not None:
             await checkpointing
-    assert "disk I/O error" in caplog.text
+    assert f"{tmp_path / 'caveau.db'}: disk I/O error" in caplog.text
     value = await store.get("a")
     await store.close()
     reopened = SqliteStore(tmp_path / "caveau.db")
     await reopened.open()
     assert await reopened.get("a") == value
     await reopened.close()
+
+
+@pytest.mark.parametrize("method", ["_checkpoint", "_empty_wal"])
+async def test_a_failed_checkpoint_names_the_file_and_the_operation(
+    store: SqliteStore, caplog: pytest.LogCaptureFixture, tmp_path: Path, method: str
+) -> None:
+    await store.commit({"a": os.urandom(200_000)})
+    with file_size_limit(100_000):
+        await getattr(checkpoints(store), method)()
+    assert f"{tmp_path / 'caveau.db'}: the disk reports an I/O error (SQLITE_IOERR_WRITE)" in caplog.text

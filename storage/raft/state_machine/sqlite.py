@@ -26,7 +26,7 @@ from ... import digest
 from ...data_file import StoredRows, begin_reading
 from ...large_files import copy_database
 from ...sqlite_wal import has_wal, wal_path
-from ...table import RAFT_STATE_PATTERN, Table, connect, sqlite_store_error
+from ...table import RAFT_STATE_PATTERN, Table, connect, copy_error, sqlite_store_error
 from ..interface import Configuration
 from ..log import commands
 from ..log.wal import Entry
@@ -413,8 +413,8 @@ class SqliteStateMachine:
         """Copy the state, without any staged restore, to the empty file ``path``. Returns its index. Raises
         StoreError."""
         self.flush()
+        state = self._overlay  # its file stays intact as long as this reference exists
         try:
-            state = self._overlay  # its file stays intact as long as this reference exists
             copy_database(state.path, path, self.copies_allowed.is_set)
             with closing(sqlite3.connect(path)) as target:
                 target.execute("PRAGMA synchronous = OFF")
@@ -422,7 +422,7 @@ class SqliteStateMachine:
                 target.commit()
                 ((position,),) = target.execute("SELECT position FROM about")
         except (OSError, sqlite3.Error) as error:
-            raise sqlite_store_error(path, error) from error
+            raise copy_error(state.path, path, error) from error
         return int(POSITION.unpack(position)[0])
 
     def stored_rows(self) -> StoredRows:
