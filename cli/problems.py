@@ -21,7 +21,7 @@ def warn_about_problems(run: Invocation, seal: dict[str, Any], leader: dict[str,
     """Print the problems to standard error. If the list cannot be read, print what the public status reveals."""
     may_request = run.is_table and not run.flags.get_string("field") and not seal.get("sealed")
     if not (seal.get("problem_count") and may_request and _print_list(run, "sys/problems", "This server")):
-        _print_summary(seal)
+        _print_summary(seal, leader)
     is_standby = leader.get("leader_address") and not leader.get("is_self")
     version = seal.get("caveau_version")
     has_list = version and (version == __version__ or not version.startswith(_RELEASES_WITHOUT_LIST))
@@ -29,17 +29,29 @@ def warn_about_problems(run: Invocation, seal: dict[str, Any], leader: dict[str,
         _print_list(run, "sys/problems/active-node", "The active node")
 
 
-def _print_summary(seal: dict[str, Any]) -> None:
+def _print_summary(seal: dict[str, Any], leader: dict[str, Any]) -> None:
+    # A Raft standby with a damaged file cannot check permissions, so it returns 503 to an administrator too.
+    is_raft_standby = seal.get("storage_type") == "raft" and leader.get("ha_enabled") and not leader.get("is_self")
+    is_damaged_standby = is_raft_standby and seal.get("storage_damaged")
     if count := seal.get("problem_count"):
-        alternative = "" if seal.get("sealed") else ", or run `caveau status` as an administrator"
+        alternative = "" if seal.get("sealed") or is_damaged_standby else ", or run `caveau status` as an administrator"
         terminal.warn(f"\n{_headline('This server', count)}. See its log{alternative}.")
-    if any(map(seal.get, _STORAGE_FLAGS)):
+    if is_damaged_standby:
+        terminal.warn(f"\n{_damaged_standby_advice(leader.get('leader_address') or '')}")
+    elif any(map(seal.get, _STORAGE_FLAGS)):
         terminal.warn("\nThis server has a storage problem. Run `caveau operator verify` to see how to fix it.")
     if seal.get("time_in_doubt"):
         terminal.warn(
             "\nThe server's clock has jumped, so purges and rotations are paused for up to an hour. If its time is "
             "right, run `caveau write -f sys/clock/confirm`."
         )
+
+
+def _damaged_standby_advice(active_address: str) -> str:
+    step = "start and unseal the other nodes"
+    if active_address:
+        step = f"run `caveau operator verify -address={printable(active_address)}` to check that node"
+    return f"This standby has damaged storage, and needs intact data from the active node. If this lasts, {step}."
 
 
 def _print_list(run: Invocation, path: str, node: str) -> bool:

@@ -56,6 +56,8 @@ class StorageHealth:
         """Whether this node leads a cluster in which a node with intact data can take over, or is healing itself."""
         self.can_heal: Callable[[Finding], bool] = lambda finding: False
         """Whether this node tries to replace a damaged entry or file, from its own copy or from its peers."""
+        self.lacks_healthy_peer: Callable[[], bool] = lambda: False
+        """Whether this node leads a cluster with a damaged state file, and is connected to no undamaged voter."""
         self.write_requests = self.checked_write_requests = 0
         """How many write requests a Raft node has started: in total, and before its digest last matched."""
         self.heal: Callable[..., Awaitable[bool]] = lambda after_scrub=False: asyncio.sleep(0, False)

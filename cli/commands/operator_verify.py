@@ -61,6 +61,12 @@ _REPAIR_FILES_ADVICE = (
     "To repair the files of a single node, stop the server and run `caveau operator repair`. "
     "A node of a cluster gets intact data from its peers."
 )
+_NO_HEALTHY_PEER_ADVICE = (
+    "No voter with intact data is connected, so the cluster cannot repair this file. If a healthy voter is down, start "
+    "and unseal it. If every node is damaged, stop them all, and repair one with `caveau operator repair "
+    '-without-peers`. First read "Repair a cluster without a healthy node" in docs/details/repair.md, because the '
+    "writes that only the other nodes have are lost."
+)
 _SERVER_ADVICE = {
     "entry": "Run `caveau operator verify -repair`. If entries remain damaged, add `-snapshot=FILE` to restore them "
     "from another snapshot, or `-discard` to delete all of them. A damaged KV secret or policy can also be written "
@@ -94,7 +100,7 @@ def verify(run: Invocation) -> int:
     if IS_CLIENT_FILE and (run.args or flags.get_string("snapshot")):
         raise CommandError("Reading a snapshot or a data directory needs a full installation of Caveau.", 1)
     try:
-        report, advice = _verify_path(run, Path(run.args[0])) if run.args else (_verify_server(run), _SERVER_ADVICE)
+        report, advice = _verify_path(run, Path(run.args[0])) if run.args else _verify_server(run)
     except CommandError as error:
         raise CommandError(str(error), 1) from error
     finally:
@@ -106,8 +112,8 @@ def verify(run: Invocation) -> int:
     return 2 if report["problems"] else 0
 
 
-def _verify_server(run: Invocation) -> dict[str, Any]:
-    """Verify the storage of the running server, repair it if requested, and return the report."""
+def _verify_server(run: Invocation) -> tuple[dict[str, Any], dict[str, str]]:
+    """Verify the storage of the running server, and repair it if requested. Returns the report and the advice."""
     status = _scrub(run)
     had_alarm = any(problem["kind"] == "lost_writes" for problem in status["problems"])
     allow_older = _keys_of_named_entries(run.flags.get_strings("allow-older"), status["problems"])
@@ -136,13 +142,14 @@ def _verify_server(run: Invocation) -> dict[str, Any]:
     notes += [note for action, note in _NOTES.items() if action in actions]
     # The repair has succeeded, even if it has raised the alarm.
     new_alarms = [problem for problem in status["problems"] if problem["kind"] == "lost_writes" and not had_alarm]
-    return {
+    report = {
         "entries_checked": status["entries_checked"],
         "decrypted": True,
         "notes": notes + [f"Warning: {alarm['detail']}" for alarm in new_alarms],
         "repairs": [*repairs.values()],
         "problems": [problem for problem in status["problems"] if problem not in new_alarms],
     }
+    return report, _SERVER_ADVICE | ({"file": _NO_HEALTHY_PEER_ADVICE} if status.get("lacks_healthy_peer") else {})
 
 
 def _ask_for_consent(run: Invocation, entries: list[dict[str, str]]) -> set[str]:

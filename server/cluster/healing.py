@@ -56,6 +56,7 @@ class Healer:
         self._health.subscribe(self._on_finding)
         self._health.can_fail_over = self._can_fail_over
         self._health.can_heal = self._can_heal
+        self._health.lacks_healthy_peer = self._lacks_healthy_peer
         engine.on_damage_change = self.start
         engine.on_damaged_snapshot = lambda error: self._tasks.spawn(self._report(error))
         engine.check_snapshots_with(self._check_entry)
@@ -110,7 +111,8 @@ class Healer:
             if is_waiting():
                 raise Unavailable(
                     "the storage of this node is damaged, so it cannot check permissions until its peers have "
-                    "repaired it. If this lasts, see the server log. To seal the node, stop its process"
+                    "repaired it. If this lasts, see the server log, and run `caveau operator verify` on the active "
+                    "node. To seal this node, stop its process"
                 )
 
     def on_state_replaced(self) -> None:
@@ -174,6 +176,16 @@ class Healer:
                 except CaveauError as error:
                     _log.warning("the leadership was not transferred: %s", error)
             return not self._engine.is_leader
+
+    async def wait_for_commits(self) -> None:
+        """Wait until everything that this leader has proposed is applied, or has failed."""
+        with suppress(CaveauError):
+            await self._engine.propose({})
+
+    def _lacks_healthy_peer(self) -> bool:
+        has_other_voters = len(self._engine.status.configuration.voters) > 1
+        is_damaged_leader = self._engine.is_leader and self._is_state_file_damaged()
+        return has_other_voters and is_damaged_leader and not self._can_fail_over()
 
     def _can_fail_over(self) -> bool:
         """Return whether this node is healing itself, or leads and is connected to an undamaged voter."""

@@ -96,7 +96,7 @@ class Leadership(Role):
         self._engine = engine
         self.node = engine.status.node
         self._reloader = reloader
-        self._switcher = RoleSwitcher(server, engine, reloader, seal, setup_failures, self._must_step_down)
+        self._switcher = RoleSwitcher(server, engine, reloader, seal, setup_failures, lambda: self.must_step_down)
         self._consistency = Consistency(engine)
         self._cluster: ClusterNode | None = None
         self._forwarder: RequestForwarder | None = None
@@ -132,7 +132,8 @@ class Leadership(Role):
         if self._cluster is not None and not self.is_sole_writer and self.is_leader:
             await self._after_draining(partial(self._hand_over, self._cluster), waiting_requests)
 
-    def _must_step_down(self) -> bool:
+    @property
+    def must_step_down(self) -> bool:
         return self.healer is not None and self.healer.must_step_down
 
     async def _hand_over(self, cluster: ClusterNode) -> None:
@@ -141,22 +142,31 @@ class Leadership(Role):
             if self._engine.has_lease or await self._confirm_leadership():
                 self._late_writes.on_handover()
         try:
+            await self._stop_jobs_if_damaged()
             await cluster.step_down()
         finally:
             if self.is_leader:  # no other node has taken over
                 self._late_writes.on_leading(self._term)
 
+    async def _stop_jobs_if_damaged(self) -> None:
+        """Stop being the active node before the transfer, which can fail for a long time. Background jobs would
+        meanwhile act on entries that may be outdated or missing.
+        """
+        namespaces, healer = self._server.namespaces, self.healer
+        if healer is not None and healer.must_step_down and namespaces is not None and namespaces.active:
+            await self._discard_state(healer.wait_for_commits)
+
     async def reload(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
         """Load the stored data again, as after an election."""
+        await self._after_draining(partial(self._discard_state, wait_for_commits), 0)
 
-        async def discard_state() -> None:
-            self._switcher.on_leadership_lost()
-            try:
-                await wait_for_commits()
-            finally:
-                self._switcher.schedule()
-
-        await self._after_draining(discard_state, 0)
+    async def _discard_state(self, wait_for_commits: Callable[[], Awaitable[object]]) -> None:
+        # The engine does not report this node's own commits, so the new state would miss those that are in flight.
+        self._switcher.on_leadership_lost()
+        try:
+            await wait_for_commits()
+        finally:
+            self._switcher.schedule()
 
     async def _after_draining(self, action: Callable[[], Awaitable[None]], waiting_requests: int) -> None:
         loop = asyncio.get_running_loop()
@@ -414,7 +424,7 @@ class Leadership(Role):
             # Catching up is how such a leader learns that it was replaced. What it loaded as the leader is stale then.
             if not (is_current and engine.is_leader and epoch == self._switcher.epoch):
                 raise NeedsLeader
-        if self._must_step_down():
+        if self.must_step_down:
             raise NoActiveNode
         term = self._term
         self._seal.barrier.health.write_requests += not reads
@@ -436,7 +446,7 @@ class Leadership(Role):
 
     async def is_current(self) -> bool:
         """Return whether this node is the leader, may act as such, and has applied all acknowledged writes."""
-        return await self._confirm_leadership() and not self._must_step_down()
+        return await self._confirm_leadership() and not self.must_step_down
 
     async def _confirm_leadership(self) -> bool:
         if not self._engine.is_leader:

@@ -62,6 +62,11 @@ class RoleStatus:
         """Whether this server rejects requests because it cannot confirm that its data is current."""
         return False
 
+    @property
+    def must_step_down(self) -> bool:
+        """Whether this server leads, but rejects requests until a node with intact storage has taken over."""
+        return False
+
 
 class Role(RoleStatus):
     """The role of a standalone server, and the base class of the other roles."""

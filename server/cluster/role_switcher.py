@@ -42,8 +42,8 @@ class RoleSwitcher:
         setup_failures: Timing,
         must_step_down: Callable[[], bool],
     ) -> None:
-        """``setup_failures`` records the duration of each failed attempt to become active. A leader does not become
-        active while ``must_step_down`` returns true.
+        """``setup_failures`` records the duration of each failed attempt to become active. While ``must_step_down``
+        returns true, a leader loads the stored data as a standby.
         """
         self._server, self._engine, self._reloader = server, engine, reloader
         self._seal, self._setup_failures, self._must_step_down = seal, setup_failures, must_step_down
@@ -75,7 +75,8 @@ class RoleSwitcher:
         """
         while True:
             role_state = self._engine.is_leader, self.epoch
-            if is_deferred := self._must_step_down():
+            is_deferred = self._must_step_down()
+            if is_deferred and self._task is None:
                 self.schedule()  # in case the successor fails
             try:
                 await self._server.serve(active=self._engine.is_leader and not is_deferred)
@@ -102,7 +103,7 @@ class RoleSwitcher:
                     while (namespaces := self._server.namespaces) is not None and not self._matches_role(namespaces):
                         began = perf_counter()
                         self._role_reported.clear()
-                        if self._must_step_down():
+                        if self._must_step_down() and not namespaces.active:
                             break
                         try:
                             await self.serve()
@@ -123,7 +124,8 @@ class RoleSwitcher:
                                 self._setup_failures.observe(perf_counter() - began)
                             break
                         self._seal.cancel_operations()
-                        _log.info("this node is %s", "following the active node" if self.is_standby else "active")
+                        if not self._must_step_down():
+                            _log.info("this node is %s", "following the active node" if self.is_standby else "active")
                     else:
                         return
                 await tasks.wait_at_most(_RETRY_INTERVAL_SECONDS, self._role_reported)

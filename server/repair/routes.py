@@ -61,6 +61,7 @@ class StorageHealthRoutes(RouteGroup):
             "entries_total": scrub.total if scrub else monitor.last_entries,
             "last_end": optional_rfc3339(monitor.last_end),
             "last_error": monitor.last_error,
+            "lacks_healthy_peer": monitor.health.lacks_healthy_peer(),
             "notes": [
                 f"{problem.cause}. {problem.advice}"
                 for problem in monitor.health.problems.current()

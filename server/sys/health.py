@@ -109,7 +109,7 @@ class HealthRoutes(RouteGroup):
             return "uninitcode"
         if self.is_sealed() and not role.is_standby:  # a server that waits for an HA lock is both
             return "sealedcode"
-        if role.failure or (role.is_cut_off and not checks_liveness):
+        if role.failure or ((role.is_cut_off or role.must_step_down) and not checks_liveness):
             return "haunhealthycode"
         if not role.is_standby:
             return "activecode"

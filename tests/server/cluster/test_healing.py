@@ -102,6 +102,12 @@ async def lose_entries(node, pattern):
     await asyncio.to_thread(lose, await state_file(node))
 
 
+async def find_lost_entries(node):
+    await lose_entries(node, "%/uncached")
+    await node.write("sys/storage/verify")
+    await eventually(lambda: "storage damage in" in node.log, problem=lambda: node.log)
+
+
 async def write_past_the_log_comparison(node):
     """Write so much that a restarted node does not restore the earlier writes from its log."""
     for _ in range(5):
@@ -192,6 +198,50 @@ async def test_a_damaged_leader_serves_nothing_until_its_transfer_has_succeeded(
     assert await read(node, "uncached") == "uncached"
 
 
+async def test_a_damaged_leader_runs_no_background_jobs_while_its_transfer_fails(restarted):
+    node = restarted.nodes[await restarted.leader()]
+    await node.write("auth/token/create", ttl="10s", policies=["default"])
+    await lose_entries(node, "%/uncached")
+    with patch.object(Cluster, "step_down", side_effect=MembershipRefused("the transfer timed out")):
+        await node.write("sys/storage/verify")
+        await eventually(lambda: "the leadership was not transferred" in node.log, problem=lambda: node.log)
+        index, attempts = node.raft_status.commit_index, node.log.count("not transferred")
+        for count in range(attempts, attempts + 15):  # one per second, until the token has expired
+            await eventually(lambda count=count: node.log.count("not transferred") > count)
+        assert node.raft_status.commit_index == index
+
+    async def is_revoked():
+        return (await node.get("sys/leases/lookup/auth/token/create?list=true"))[0] == 404
+
+    await poll(is_revoked)
+
+
+async def test_a_damaged_leader_fails_its_health_check_while_it_waits_for_a_frozen_successor(restarted):
+    await wait_until_healthy(restarted)
+    leader = restarted.nodes[await restarted.leader()]
+    damaged, healthy = (node for node in restarted.nodes.values() if node is not leader)
+
+    async def health(query=""):
+        return (await leader.get(f"sys/health?{query}"))[0]
+
+    with patch.object(Damage, "wants_snapshot", False):
+        await find_lost_entries(damaged)
+        await eventually(lambda: any(peer.damaged for peer in leader.raft_status.peers))
+        healthy.machine.pause()
+        try:
+            await find_lost_entries(leader)
+            assert [await health(), await health("perfstandbyok=true")] == [474, 474]
+            assert await health("perfstandbyok=true&sealedcode=204") == 200  # a liveness probe
+            assert await read(leader, "intact") == 503
+            await wait_until_readable(leader, "intact")  # it has given up on the frozen voter
+            assert await health() == 200
+            await leader.write("kv/wifi", password="new")
+        finally:
+            healthy.machine.resume()
+    await wait_until_readable(leader, "uncached")
+    assert await read(leader, "wifi") == "new"
+
+
 @pytest.mark.parametrize("frozen", [0, 1])
 async def test_a_damaged_leader_does_not_choose_a_frozen_successor(restarted, frozen):
     await wait_until_healthy(restarted)
@@ -240,10 +290,9 @@ async def test_the_leader_of_a_cluster_without_a_healthy_node_can_be_inspected(r
     leader = restarted.nodes[await restarted.leader()]
     with patch.object(Damage, "wants_snapshot", False):
         for node in sorted(restarted.nodes.values(), key=lambda node: node is leader):
-            await lose_entries(node, "%/uncached")
-            await node.write("sys/storage/verify")
-            await eventually(lambda node=node: "storage damage in" in node.log)
-    assert (await leader.get("sys/storage/verify"))[0] == 200
+            assert not (await leader.get("sys/storage/verify"))[1]["data"]["lacks_healthy_peer"]
+            await find_lost_entries(node)
+    assert (await leader.get("sys/storage/verify"))[1]["data"]["lacks_healthy_peer"]
     assert await read(leader, "intact") == "intact"
 
 

@@ -107,6 +107,13 @@ async def test_a_deposed_leader_returns_a_forwarded_request_to_its_sender(monkey
         assert (deposed.link.connections, sender.link.connections) == (0, 2)
 
 
+async def test_an_active_node_that_must_step_down_serves_nothing_before_its_transfer_starts(two):
+    node = two.nodes[0]
+    with patch.object(type(node.core.role), "must_step_down", True):
+        assert (await write_secret(node, "1")).status == 503
+    assert (await write_secret(node, "1")).json["data"]["version"] == 1
+
+
 async def test_a_step_down_waits_for_a_reload(two):
     role, committed = two.nodes[0].core.role, asyncio.Event()
     work = asyncio.gather(role.reload(committed.wait), role.step_down())
