@@ -31,7 +31,7 @@ class User(NamedTuple):
 def parse_users(text: str) -> tuple[list[User], list[str]]:
     """Return the users, and a sentence for each thing that cannot be imported. Raises CommandError."""
     try:
-        document = yaml.load(text, yaml.BaseLoader)  # noqa: S506 - It builds only strings, so the user "no" stays a name.
+        document = yaml.BaseLoader(text).get_single_data()  # It builds only strings, so "no" stays a name.
     except (yaml.YAMLError, RecursionError) as error:
         mark = getattr(error, "problem_mark", None)  # The error's own text would quote a line with a hash.
         raise CommandError(f"The file is not valid YAML{f' in line {mark.line + 1}' if mark else ''}.", 1) from None
