@@ -64,8 +64,8 @@ def _recover(run: Invocation) -> int:
     if best.log_rank > survivors[0].log_rank:
         raise CommandError(
             f"Cannot recover: {best.directory} has a newer log (term {best.position.term}, entry "
-            f"{best.position.last}) than {chosen}, and its additional entries would be lost. Recover "
-            f"from {best.directory} instead.", 1,
+            f"{best.position.last}) than {chosen}, and its additional entries would be lost. Run this command on "
+            f"{_describe_node(best.directory)} instead, with that node's own data directory first.", 1,
         )  # fmt: skip
     missing_voters = len(members.voters) - len(survivors)
     if missing_voters > 0:
@@ -83,10 +83,19 @@ def _recover(run: Invocation) -> int:
     ))  # fmt: skip
 
 
+def _stored_node_id(directory: Path) -> str:
+    file = directory / "node-id"
+    return file.read_text().strip() if file.exists() else ""
+
+
+def _describe_node(copy: Path) -> str:
+    node = _stored_node_id(copy)
+    return f"the node {node}" if node else "the node that it was copied from"
+
+
 def _resolve_node_id(run: Invocation, directory: Path, member_ids: list[str]) -> str:
     """Return the ID of the node that owns a data directory. Raises CommandError unless it is in ``member_ids``."""
-    file = directory / "node-id"
-    node = run.flags.get_string("node-id") or (file.read_text().strip() if file.exists() else "")
+    node = run.flags.get_string("node-id") or _stored_node_id(directory)
     if not node and len(member_ids) == 1:
         return member_ids[0]
     if node not in member_ids:

@@ -21,6 +21,7 @@ from ..global_flags import IGNORED_HTTP_FLAGS
 from ..invocation import Invocation
 from ..restore_advice import MACHINES_AFTER_RESTORE
 from .data import print_keys
+from .recovered_secrets import write_recovered
 
 if TYPE_CHECKING:
     from ...server.snapshots.reader import SnapshotReader
@@ -217,27 +218,8 @@ def recover(run: Invocation) -> int:
         if names:
             return print_keys(run, {"data": {"keys": names}}, path)
         return run.print_secret({"data": secrets[0][2]}, run.flags.get_string("field"))
-    for kv_version, api_path, data in secrets:
-        with run.on_error(f"Error writing data to {api_path}"):
-            if kv_version == "2":
-                _write_version(run, api_path, data)
-            else:
-                run.client.write(api_path, data)
-        run.print_success(f"Data of the snapshot written to: {api_path}")
+    write_recovered(run, secrets)
     return 0
-
-
-def _write_version(run: Invocation, path: str, data: dict[str, Any]) -> None:
-    """Write ``data`` as a new KV v2 version. After a 400, retry with check-and-set on the current version."""
-    try:
-        run.client.write(path, {"data": data})
-    except APIError as error:
-        if error.status != 400:
-            raise
-        # A secret with cas_required accepts only writes that name its current version.
-        current = (run.client.read(path) or {}).get("data") or {}
-        version = (current.get("metadata") or {}).get("version") or 0
-        run.client.write(path, {"data": data, "options": {"cas": version}})
 
 
 def _snapshot_path(argument: str) -> Path:
@@ -400,6 +382,7 @@ SNAPSHOT = Group(
                 *UNSEAL_FLAGS,
                 Flag("version", "int", "Version of the secret to recover. The default is the latest version."),
                 Flag("write", "bool", "Write the secret to the server instead of printing it."),
+                Flag("force", "bool", "With -write, also replace values that the server would not keep as a version."),
             ),
             in_client_file=False,
         ),

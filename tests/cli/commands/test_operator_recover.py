@@ -55,6 +55,7 @@ def test_a_newer_log_is_not_lost(caveau, survivors):
     result = caveau("operator", "raft", "recover", "-yes", str(behind), str(ahead))
     assert result.code == 1
     assert f"Cannot recover: {ahead} has a newer log" in result.err
+    assert "on the node b instead" in result.err
     assert len(inspect(behind).configuration.servers) == 3
 
 

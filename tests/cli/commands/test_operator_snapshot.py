@@ -22,6 +22,7 @@ from caveau.server.process.parts import make_seal
 from caveau.server.seal.init import initialize
 from caveau.storage.entry_stream import entry_size
 from caveau.storage.snapshots.archive import archive_chunks
+from caveau.testing import Server
 from caveau.tests.support.peers import caveau_server_sealed
 
 from ...server.snapshots.snapshotting import on_disk, put, save
@@ -232,7 +233,7 @@ def test_a_snapshot_of_a_server_with_auto_unseal_needs_its_configuration(caveau,
 def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, path, api_path, body):
     with serving(StubResponse(204)) as stub:
         result = caveau(
-            "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
+            "operator", "raft", "snapshot", "recover", "-write", "-force", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), path,
         )  # fmt: skip
     assert (result.code, result.err) == (0, "")
@@ -241,13 +242,36 @@ def test_a_secret_from_a_snapshot_can_be_written_to_the_server(caveau, files, pa
     assert (request.method, request.path, request.body) == ("PUT", api_path, body)
 
 
+def test_only_force_replaces_a_value_that_the_server_would_not_keep(caveau, files, monkeypatch):
+    def recover(path, *flags):
+        command = "operator", "raft", "snapshot", "recover", "-write", f"-keys-file={files.keys}"
+        return caveau(*command, *flags, str(files.older), path)
+
+    with Server() as server:
+        for name, value in server.environment.items():
+            monkeypatch.setenv(name, value)
+        server.write("sys/mounts/plain", {"type": "kv"})
+        server.write("sys/mounts/kv-v2", {"type": "kv-v2"})
+        server.write("plain/a/b", {"user": "current"})
+        result = recover("plain/")
+        assert (result.code, "plain/a/b" in result.err, "plain/gone" in result.out) == (2, True, True)
+        assert caveau("kv", "get", "-field=user", "plain/a/b").out == "current"
+        assert recover("plain/", "-force").code == recover("plain/").code == 0
+        assert caveau("kv", "get", "-field=user", "plain/a/b").out == "me"
+        for max_versions, expected in ((1, "current"), (2, "before")):
+            server.write("kv-v2/metadata/app", {"max_versions": max_versions})
+            server.write("kv-v2/data/app", {"data": {"value": "current"}})
+            recover("kv-v2/app")
+            assert caveau("kv", "get", "-field=value", "kv-v2/app").out == expected
+
+
 def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):
     present = {"data": {"data": {"value": "now"}, "metadata": {"version": 7}}}
     with serving(
         StubResponse(400, {"errors": ["check-and-set"]}), StubResponse(200, present), StubResponse(204)
     ) as stub:
         result = caveau(
-            "operator", "raft", "snapshot", "recover", "-write", f"-address={stub.address}",
+            "operator", "raft", "snapshot", "recover", "-write", "-force", f"-address={stub.address}",
             f"-keys-file={files.keys}", str(files.older), "kv-v2/app",
         )  # fmt: skip
     assert (result.code, result.err) == (0, "")
@@ -267,7 +291,7 @@ def test_a_folder(caveau, files, folder, names):
     command = ("operator", "raft", "snapshot", "recover", f"-keys-file={files.keys}")
     assert json.loads(caveau(*command, "-format=json", str(files.older), folder).out) == names
     with serving(*[StubResponse(204)] * len(names)) as stub:
-        result = caveau(*command, "-write", f"-address={stub.address}", str(files.older), folder)
+        result = caveau(*command, "-write", "-force", f"-address={stub.address}", str(files.older), folder)
     assert (result.code, result.err) == (0, "")
     assert [request.path for request in stub.requests] == [f"/v1/{name}" for name in names]
 
