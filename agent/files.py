@@ -6,6 +6,7 @@ import contextlib
 import os
 import stat
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from ..common.host.directories import open_directory
@@ -13,6 +14,8 @@ from ..common.host.files import write_private
 from ..common.host.owners import resolve_owner
 from ..server.config import ConfigError
 from .config import FileTemplateConfig
+from .kv_versions import Version
+from .replaced_files import RenderedVersions, link
 from .template import TemplateError
 
 _DEFAULT_MODE = 0o644
@@ -37,14 +40,15 @@ class Destination:
     def __init__(self, config: FileTemplateConfig) -> None:
         self._config = config
         self._path = Path(config.destination)
+        self._versions = RenderedVersions(self._path)
         try:
             self._user, self._group = resolve_owner(config.user, config.group)
         except ValueError as error:
             raise ConfigError(f"{config.origin}: {error}") from None
 
-    def write(self, content: bytes) -> bool:
+    def write(self, content: bytes, versions: Mapping[str, Version]) -> bool:
         """Write the file, unless it has this content already. Returns whether its content or owner has changed. Raises
-        OSError or TemplateError."""
+        OSError or TemplateError. ``versions`` are those of the KV secrets in the content."""
         path, mode, user, group = self._path, self._config.perms, self._user, self._group
         try:
             old_stat = path.stat()
@@ -55,7 +59,10 @@ class Destination:
             content_changed = old_content != content
             owner_changed = user not in (-1, old_stat.st_uid) or group not in (-1, old_stat.st_gid)
             if not (content_changed or owner_changed) and mode in (0, stat.S_IMODE(old_stat.st_mode)):
+                self._versions.record(versions, is_new_file=False)
                 return False
+            if content_changed:
+                self._versions.keep_if_lost(versions)
             if self._config.backup and content_changed:
                 self._back_up()
             mode = mode or stat.S_IMODE(old_stat.st_mode)
@@ -67,6 +74,7 @@ class Destination:
             if self._config.create_dest_dirs:
                 path.parent.mkdir(parents=True, exist_ok=True, mode=0o755)
         write_private(path, content, mode or _DEFAULT_MODE, user, group)
+        self._versions.record(versions, is_new_file=True)
         return content_changed or owner_changed
 
     def _back_up(self) -> None:
@@ -74,10 +82,7 @@ class Destination:
         backup = self._path.with_name(f"{self._path.name}.bak")
         with contextlib.suppress(FileNotFoundError):
             backup.unlink()
-        if os.link in os.supports_follow_symlinks:  # the target of a link must stay in its own directory
-            os.link(self._path, backup, follow_symlinks=False)
-        else:
-            os.link(self._path, backup)
+        link(self._path, backup)
 
 
 def read_regular_file(path: Path) -> bytes:

@@ -8,11 +8,16 @@ from typing import Any
 from urllib.parse import parse_qs
 
 from ..cli.client import APIError, Client, ClientError
+from .kv_versions import Version
 from .lifetimes import NOT_EXTENDED, RenewalPlan, is_temporary, log_given_up, plan_renewal, plan_reread
 
 
 class SecretNotFound(Exception):
-    """A secret does not exist."""
+    """A secret does not exist. ``metadata`` is that of its version, if the server knows it as deleted."""
+
+    def __init__(self, message: str, metadata: dict[str, Any] | None = None) -> None:
+        super().__init__(message)
+        self.metadata = metadata or {}
 
 
 def read_secret(client: Client, path: str, query: str, *, name: str) -> dict[str, Any]:
@@ -25,7 +30,7 @@ def read_secret(client: Client, path: str, query: str, *, name: str) -> dict[str
     metadata = data.get("metadata")
     is_deleted = isinstance(metadata, dict) and metadata.get("deletion_time") and data.get("data") is None
     if is_deleted or not any(secret.get(part) is not None for part in ("data", "auth", "wrap_info")):
-        raise SecretNotFound(f"no secret exists at {name}")
+        raise SecretNotFound(f"no secret exists at {name}", metadata if is_deleted else None)
     return secret
 
 
@@ -37,6 +42,7 @@ class HeldSecret:
     ) -> None:
         self.value, self.plan, self.first_ttl = value, plan, first_ttl
         self.lease, self.token, self.accessor = lease, token, accessor
+        self.version: Version | None = None  # in KV version 2
         self._static_role: dict[str, Any] | None = None  # the response's data without its "ttl"
 
     @classmethod

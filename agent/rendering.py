@@ -20,6 +20,7 @@ from .config import EnvTemplateConfig, FileTemplateConfig, TemplateConfig, Templ
 from .errors import format_error
 from .files import Destination, check_replacement
 from .held_secret import SecretNotFound
+from .kv_versions import Version
 from .lifetimes import MAX_SLEEP_SECONDS, SuspendAwareClock
 from .persistence import Persistence
 from .pki_cert import read_rendered
@@ -49,7 +50,7 @@ class Target(Protocol):
     @property
     def config(self) -> TemplateConfig: ...
 
-    def put(self, text: str) -> Command | None:
+    def put(self, text: str, versions: Mapping[str, Version]) -> Command | None:
         """Store the rendered text, and return the command to run, if any, because it changed. Raises OSError or
         TemplateError on failure.
         """
@@ -67,11 +68,11 @@ class FileTarget:
     def config(self) -> TemplateConfig:
         return self._config
 
-    def put(self, text: str) -> Command | None:
+    def put(self, text: str, versions: Mapping[str, Version]) -> Command | None:
         """Write the rendered text to the destination file. Return the template's command for the caller to run if the
         file changed, and None otherwise.
         """
-        if not self._file.write(text.encode(errors="surrogateescape")):
+        if not self._file.write(text.encode(errors="surrogateescape"), versions):
             return None
         _log.info("rendered", extra=values(path=self.destination))
         return Command(self._config.command, self._config.command_timeout) if self._config.command else None
@@ -90,7 +91,7 @@ class VariableTarget:
     def config(self) -> EnvTemplateConfig:
         return self._config
 
-    def put(self, text: str) -> None:
+    def put(self, text: str, versions: Mapping[str, Version]) -> None:
         old = self._supervisor.variables.get(self._config.name, "")
         check_replacement(old.encode(errors="surrogateescape"), text.encode(errors="surrogateescape"))
         self._supervisor.variables[self._config.name] = text
@@ -327,7 +328,7 @@ class Renderer:
         try:
             text = rendering.template.render(functions)
             try:
-                command = target.put(text)
+                command = target.put(text, self._sources.versions(used))
             except OSError as error:
                 raise TemplateError(format_error(error)) from None
         except (ClientError, SecretNotFound, OSError, TemplateError) as error:

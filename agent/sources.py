@@ -7,6 +7,7 @@ import json
 import logging
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -17,6 +18,7 @@ from ..server.config import ConfigError
 from .config import MODE, FileTemplateConfig, TemplatesConfig
 from .files import Destination, read_regular_file
 from .held_secret import HeldSecret, SecretNotFound, read_secret
+from .kv_versions import Version, version_of
 from .lifetimes import (
     TOKEN_REPLACED,
     RenewalPlan,
@@ -132,6 +134,10 @@ class Sources:
             self._entries[key] = self._restore(key) or self._read(key)
         return self._entries[key].value
 
+    def versions(self, keys: set[Key]) -> dict[str, Version]:
+        """Return the versions of those of the sources that are secrets in KV version 2, by path."""
+        return {key.path: version for key in keys if key in self._entries and (version := self._entries[key].version)}
+
     def functions(self, used: set[Key], destination: str = "", sandbox: str = "") -> Mapping[str, Callable[..., Any]]:
         """Return the functions available to a template. The key of every source that they read is added to ``used``."""
 
@@ -156,6 +162,9 @@ class Sources:
                 raise TemplateError(f"{path} is outside of sandbox_path")
             return get("file", path) if path else ""
 
+        def write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> str:
+            return _write_to_file(self.versions(used), path, user, group, perms, *args)
+
         scratch = Scratch().as_struct()
         source_functions: dict[str, Callable[..., Any]] = {
             "secret": secret,
@@ -163,7 +172,7 @@ class Sources:
             "pkiCert": certificate,
             "file": file,
             "scratch": lambda: scratch,
-            "writeToFile": _write_to_file,
+            "writeToFile": write_to_file,
         }
         return FUNCTIONS | source_functions
 
@@ -201,6 +210,9 @@ class Sources:
             return HeldSecret(None, self._plan_reread(self._config.static_secret_render_interval))
         is_kv = any(f"{key.path}/".startswith(mount) for mount in self._kv_mounts & self._mounts.keys())
         entry = self._secret_entry(secret, requested, is_kv=is_kv)
+        with suppress(KeyError, TypeError, ValueError):  # Only a read from KV version 2 has such metadata.
+            if is_kv and secret["data"]["metadata"]["version"] > 0:
+                entry.version = version_of(secret["data"]["metadata"])
         if entry.plan.renews:
             self._saved.put(key.saved_name, {"token": self._client.settings.token, "secret": secret})
         return entry
@@ -266,7 +278,7 @@ class Sources:
         return HeldSecret.from_response(secret, _to_struct(secret), requested, interval, threshold, is_kv=is_kv)
 
 
-def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> str:
+def _write_to_file(versions: Mapping[str, Version], path: str, user: str, group: str, perms: str, *args: str) -> str:
     """Implement ``writeToFile``. ``args`` are an optional string of flags ("append", "newline"), then the content."""
     *options, content = args or ("",)
     flags = {flag.strip() for option in options for flag in option.split(",") if flag.strip()}
@@ -279,7 +291,7 @@ def _write_to_file(path: str, user: str, group: str, perms: str, *args: str) -> 
         config = FileTemplateConfig(
             origin="writeToFile", destination=path, user=user, group=group, perms=MODE.parse(perms)
         )
-        Destination(config).write(text.encode(errors="surrogateescape"))
+        Destination(config).write(text.encode(errors="surrogateescape"), versions)
     except ConfigError as error:  # its message already starts with the origin
         raise TemplateError(str(error)) from None
     except ValueError as error:

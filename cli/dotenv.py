@@ -24,6 +24,8 @@ _BLANK_OR_COMMENT = re.compile(f"[{_SPACE}]+|#[^\n]*")
 _ASSIGNMENT = re.compile(
     rf"(?:export[ \t]+|(?!export[ \t]))({_NAME.pattern})[{_INLINE_SPACE}]*(?:=|:(?![^{_SPACE}]))([{_INLINE_SPACE}]*)"
 )
+# Compose also accepts NAME:value, which an import rejects because a stray URL looks the same.
+_COMPOSE_ASSIGNMENT = re.compile(rf"(?:export[ \t]+)?({_NAME.pattern})[{_INLINE_SPACE}]*[=:]([{_INLINE_SPACE}]*)")
 _QUOTED = {quote: re.compile(rf"{quote}([^{quote}\\]*(?:\\.[^{quote}\\]*)*){quote}", re.DOTALL) for quote in "'\""}
 _QUOTED_ASSIGNMENT = re.compile(
     rf"^[ \t]*(?:export[ \t]+)?{_NAME.pattern}[ \t]*=[ \t]*(?:{'|'.join(each.pattern for each in _QUOTED.values())})",
@@ -91,7 +93,10 @@ def parse(
     parser = _Parser(_normalized(text), skip_unresolved)
     variables = parser.parse()
     if parser.skipped_names:
-        warn(f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}")
+        warn(
+            f"These variables were not imported, because of an unresolved $: {', '.join(parser.skipped_names)}. Keep "
+            "their lines in the file. If a $ is part of a value, put the value in single quotes, and import it again."
+        )
     if expanded := [each.name for each in parser.assignments if each.has_reference and each.value is not None]:
         warn(f"References with $ are stored as values. If you change their source, also change {', '.join(expanded)}.")
     if parser.names_with_comment:
@@ -105,10 +110,14 @@ def parse(
 
 def templates(text: str) -> list[tuple[str, str]]:
     """Return each name whose value Compose expands, with that value as written. A line with an error is skipped."""
-    parser = _Parser(_normalized(text), skip_unresolved=True)
-    with suppress(DotenvError):
-        parser.parse()
-    return parser.templates
+    return _Parser(_normalized(text), skip_unresolved=True).parse_templates()
+
+
+def unresolved(text: str) -> dict[str, str]:
+    """Return the assignments that ``skip_unresolved`` omits, as written and by name. Raises DotenvError."""
+    text = _normalized(text)
+    assignments = _Parser(text, skip_unresolved=True).parse_assignments()
+    return {each.name: text[each.start : each.end] for each in assignments if each.value is None}
 
 
 def render(variables: Mapping[str, str], warn: Callable[[str], None] = lambda warning: None) -> str:
@@ -147,15 +156,19 @@ def render_raw(variables: Mapping[str, str]) -> str:
 def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str:
     """Return ``text`` with exactly these variables. Its comments, its order and its unchanged lines are kept.
 
-    So is a reference that yields the wanted value. A text that cannot be parsed is replaced as a whole.
-    Raises DotenvError as `render` and `render_raw` do.
+    So are a reference that yields the wanted value, and the `unresolved` lines of other variables. A text that cannot
+    be parsed is replaced as a whole. Raises DotenvError as `render` and `render_raw` do.
     """
     write = render_raw if raw else _render_portably
     fresh, text = write(variables), _normalized(text)
     try:
+        unmanaged = {} if raw else {name: line for name, line in unresolved(text).items() if name not in variables}
+        fresh += "".join(f"{line}\n" for line in unmanaged.values())
         assignments = _raw_assignments(text) if raw else _Parser(text, True, variables).parse_assignments()
         parts, position = [], 0
         for name, value, start, end, _ in assignments:
+            if name in unmanaged:
+                continue
             line_end = text.find("\n", end) + 1 or len(text)
             if name not in variables:
                 parts.append(text[position : text.rfind("\n", 0, start) + 1])
@@ -170,7 +183,9 @@ def update(text: str, variables: Mapping[str, str], *, raw: bool = False) -> str
         kept, names = "".join(parts) + text[position:], {each.name for each in assignments}
         added = write({name: value for name, value in variables.items() if name not in names})
         updated = kept + ("\n" if kept and not kept.endswith("\n") else "") + added
-        return updated if (parse_raw if raw else parse)(updated) == variables else fresh
+        result = parse_raw(updated) if raw else parse(updated, skip_unresolved=True)
+        managed = {name: value for name, value in result.items() if name not in unmanaged}
+        return updated if managed == variables else fresh
     except DotenvError:
         return fresh
 
@@ -341,14 +356,23 @@ class _Parser:
         self.parse()
         return self.assignments
 
+    def parse_templates(self) -> list[tuple[str, str]]:
+        while self._position < len(self._text):
+            if skipped := _BLANK_OR_COMMENT.match(self._text, self._position):
+                self._position = skipped.end()
+                continue
+            with suppress(DotenvError):
+                self._read_assignment(_COMPOSE_ASSIGNMENT)
+        return self.templates
+
     def _read_rest_of_line(self) -> str:
         start, end = self._position, self._text.find("\n", self._position)
         self._position = len(self._text) if end < 0 else end
         return self._text[start : self._position]
 
-    def _read_assignment(self) -> None:
+    def _read_assignment(self, syntax: re.Pattern[str] = _ASSIGNMENT) -> None:
         """Read one assignment up to the end of its last line, and store the variable. Raises DotenvError."""
-        assignment = _ASSIGNMENT.match(self._text, self._position)
+        assignment = syntax.match(self._text, self._position)
         if assignment is None:
             self._read_rest_of_line()
             raise DotenvError("expected NAME=value. A value with several lines must be in quotes.")

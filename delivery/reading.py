@@ -48,7 +48,8 @@ def read_fields(client: Client, mount: Mount, path: str) -> Secret:
     data = response.get("data") or {}
     fields, metadata = (data.get("data"), data.get("metadata") or {}) if mount.version == 2 else (data, {})
     if response.get("wrap_info") or not isinstance(fields, dict):
-        raise SecretNotFound("the server returned no fields, because the secret is destroyed or needs an approval")
+        problem = "the server returned no fields, because the secret is destroyed or needs an approval"
+        raise SecretNotFound(problem, metadata if metadata.get("destroyed") else None)
     return Secret(fields, metadata, response)
 
 

@@ -2,25 +2,12 @@
 
 from __future__ import annotations
 
-from datetime import datetime
-from typing import Any, NamedTuple
+from typing import Any
 
 from ..agent.held_secret import SecretNotFound
+from ..agent.kv_versions import Version, version_of
 from ..cli.client import APIError, Client
 from .reading import Mount, read_fields
-
-
-class Version(NamedTuple):
-    """A restore or a recreation reuses numbers, so ``created`` tells versions apart. Both are 0 in KV version 1."""
-
-    number: int = 0
-    created: float = 0.0
-
-
-def version_of(metadata: dict[str, Any]) -> Version:
-    if not metadata:
-        return Version()
-    return Version(metadata["version"], datetime.fromisoformat(metadata["created_time"]).timestamp())
 
 
 def read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:

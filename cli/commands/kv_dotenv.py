@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import sys
 from typing import Any
@@ -17,22 +18,21 @@ from .kv import print_write_response
 from .kv_mount import MOUNT, KvLocation, locate, split_data_and_metadata
 from .kv_warnings import can_warn, read_after_write, warn_about_changes
 
+# As in pa$sword or $2y$10$salt. A reference rarely follows a letter or a digit, unless it has braces.
+_LITERAL_DOLLAR = re.compile(r"[^\W_]\$[A-Za-z_]")
+
 
 def import_(run: Invocation) -> int:
     """Run ``kv import``: add the variables in a file to a secret, or with ``-replace``, make them its only fields."""
     file = run.args[1]
     source = "standard input" if file == "-" else file
-    if run.flags.get_bool("replace") and run.flags.get_bool("skip-unresolved"):
-        raise CommandError("-replace cannot be used with -skip-unresolved, because it would delete skipped fields.", 1)
     try:
-        data: dict[str, Any] = _parse_file(run, file)
-    except dotenv.UnresolvedError as error:
-        advice = "To import the other variables, add -skip-unresolved."
-        raise CommandError(f"Nothing was imported from {source}:\n{error}\n{advice}", 1) from None
+        variables, skipped = _parse_file(run, file)
     except dotenv.DotenvError as error:
         raise CommandError(f"Nothing was imported from {source}:\n{error}", 1) from None
-    if not data:
-        raise CommandError(f"Nothing was imported: {source} has no variables.", 1)
+    if not variables:
+        raise CommandError(f"Nothing was imported: {source} has no variables to store.", 1)
+    data: dict[str, Any] = variables
     location = locate(run)
     path = location.path("data")
     options = {}
@@ -40,6 +40,11 @@ def import_(run: Invocation) -> int:
     if not run.flags.get_bool("replace"):
         current, metadata = _read(run, location, preflight=True)
         data, options = (current or {}) | data, {"cas": metadata.get("version", 0)}
+    elif skipped and (lost := sorted(skipped.intersection(_read(run, location, preflight=True)[0] or ()))):
+        raise CommandError(
+            f"Nothing was imported, because the secret would lose the skipped {', '.join(lost)}. Write out the values "
+            "in the file, or first remove those fields from the secret.", 1,
+        )  # fmt: skip
     with run.on_error(f"Error writing data to {path}"):
         secret = run.echoing_client.write(path, {"data": data, "options": options} if location.version == 2 else data)
     code = print_write_response(run, secret, path, location)
@@ -57,17 +62,26 @@ def import_(run: Invocation) -> int:
     return code
 
 
-def _parse_file(run: Invocation, file: str) -> dict[str, str]:
+def _parse_file(run: Invocation, file: str) -> tuple[dict[str, str], set[str]]:
+    """Return the variables, and the names of those that depend on something outside the file. Raises DotenvError."""
     text = files.read_decoded(file)
     if (fields := import_formats.parse_kubernetes_secret(text)) is not None:
-        return fields
+        return fields, set()
     flags = [
         f"-{name}={run.flags.get_string(name)}" for name in ("address", "namespace", "mount") if run.flags.is_set(name)
     ]
     import_formats.reject_other_formats(text, "FILE" if file == "-" else file, shlex.join([*flags, run.args[0]]))
     if run.flags.get_bool("raw"):
-        return dotenv.parse_raw(text)
-    return dotenv.parse(text, terminal.warn, skip_unresolved=run.flags.get_bool("skip-unresolved"))
+        return dotenv.parse_raw(text), set()
+    skipped = dotenv.unresolved(text)
+    doubtful = [name for name, line in skipped.items() if _LITERAL_DOLLAR.search(line)]
+    if doubtful and not run.flags.get_bool("skip-unresolved"):
+        raise dotenv.DotenvError(
+            f"Compose reads a $ in {', '.join(doubtful)} as a reference, but it looks like part of a password. Check "
+            "which value the service gets. For a literal $, put the value in single quotes. For a reference, write "
+            "${NAME}, or add -skip-unresolved."
+        )
+    return dotenv.parse(text, terminal.warn, skip_unresolved=True), set(skipped)
 
 
 def export(run: Invocation) -> int:
@@ -110,7 +124,8 @@ IMPORT = Command(
     import_,
     "Stores the variables in a .env file as the fields of a secret, and keeps its other fields. The file is read\n"
     "with the quoting rules of Docker Compose. If a line is ambiguous, nothing is stored. Use - as FILE to read\n"
-    "standard input. FILE can also be a Kubernetes Secret in JSON.\n\n"
+    "standard input. FILE can also be a Kubernetes Secret in JSON. Variables with a reference to something\n"
+    "outside the file, such as ${HOME}, are skipped and listed.\n\n"
     "    $ caveau kv import -mount=secret immich .env",
     usage="[options] KEY FILE",
     arity=Arity(2, 2),
@@ -119,11 +134,15 @@ IMPORT = Command(
     flags=(
         MOUNT,
         RAW,
-        Flag("replace", "bool", "Remove the fields that are not in the file. Needs no read permission."),
+        Flag(
+            "replace",
+            "bool",
+            "Remove the fields that are not in the file. Reads the secret only if lines are skipped.",
+        ),
         Flag(
             "skip-unresolved",
             "bool",
-            "Skip and list the variables with a reference such as ${HOME}, and import the rest.",
+            "Also skip a variable whose $ looks like part of a password, as in pa$sword, instead of failing.",
         ),
     ),
 )

@@ -10,7 +10,7 @@ from ...common import durations
 from ...common.text import printable
 from .. import terminal, transport
 from ..client import APIError, ClientError
-from ..command import ONE, Command, Group
+from ..command import ONE, Command, Group, Lazy
 from ..envelope import Secret
 from ..errors import CommandError
 from ..flags import Flag
@@ -306,6 +306,7 @@ MACHINE = Group(
             ),
         ),
         JOIN,
+        Lazy("set-aside", "Print an offline copy that is no longer used", "..delivery.set_aside_command:SET_ASIDE"),
         Command(
             "list",
             list_,

@@ -19,7 +19,9 @@ from ..errors import CommandError
 from ..transport import Headers, Response, TransportError
 
 DIRECTORY_VARIABLE = "CAVEAU_MACHINES_DIR"
+OFFLINE_DIRECTORY, SET_ASIDE_DIRECTORY = "offline", "set-aside"  # within a machine's directory
 _FILE_NAME = "credential.json"
+_FORMER_FILE_NAME = "former-credentials.json"
 _NAME_PATTERN = re.compile(r"\w[\w.@-]{0,127}", re.ASCII)
 
 
@@ -178,8 +180,28 @@ def store_credential(credential: MachineCredential) -> None:
     """Replace the credential in its existing directory. Raises OSError."""
     from ...common.host.files import write_private  # imported lazily, because few commands need that package
 
+    if keys := _keys_of_copies(credential):
+        directory = os.path.join(credential.directory, SET_ASIDE_DIRECTORY)
+        os.makedirs(directory, 0o700, exist_ok=True)
+        write_private(os.path.join(directory, _FORMER_FILE_NAME), json.dumps(keys).encode())
     fields = credential._asdict() | {"headers": dict(credential.headers)}
     write_private(os.path.join(credential.directory, _FILE_NAME), json.dumps(fields, indent=2).encode())
+
+
+def former_credentials(credential: MachineCredential) -> list[MachineCredential]:
+    """Return the replaced credentials, which are kept only to decrypt the copies from their time."""
+    path = os.path.join(credential.directory, SET_ASIDE_DIRECTORY, _FORMER_FILE_NAME)
+    with suppress(FileNotFoundError, ValueError, TypeError), open(path, "rb") as file:
+        return [credential._replace(role_id=role_id, secret_id=secret_id) for role_id, secret_id in json.load(file)]
+    return []
+
+
+def _keys_of_copies(new: MachineCredential) -> list[tuple[str, str]]:
+    """A host must join again after a restore that lacks it, which is when its offline copies may be the only ones."""
+    if os.path.isdir(os.path.join(new.directory, OFFLINE_DIRECTORY)):
+        with suppress(CommandError):  # A damaged credential decrypts nothing.
+            return [(each.role_id, each.secret_id) for each in (load_credential(new.name), *former_credentials(new))]
+    return []
 
 
 def require_private(directory: str) -> None:

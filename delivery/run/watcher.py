@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import logging
+import shlex
 import time
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from typing import Any, NamedTuple
 
 from ...agent.errors import format_error
 from ...agent.held_secret import HeldSecret, SecretNotFound
+from ...agent.kv_versions import Version, continues, version_of
 from ...agent.lifetimes import MAX_SLEEP_SECONDS, TOKEN_REPLACED, is_namespace_locked
 from ...cli.client import APIError, Client, ClientError
 from ...cli.errors import CommandError
@@ -18,7 +20,7 @@ from ...common.backoff import Backoff
 from ..offline_copies import OfflineCopies
 from ..reading import Mount, denial_advice, find_mount, read_fields
 from ..session import RENEWAL_THRESHOLD, LoginDenied, MachineSession, Session
-from ..versions import Version, is_rolled_back, version_of
+from ..versions import is_rolled_back
 
 _log = logging.getLogger("caveau.agent.run")
 _BACKOFF = Backoff(0.25, 60.0)
@@ -75,13 +77,12 @@ class Watcher:
         try:
             client = self._session.client()
         except LoginDenied as error:
-            self._update_copy("", None)
-            yield Failure(str(error), True)
+            yield Failure(f"{error}{self._set_all_aside()}", True)
             return
         except (ClientError, CommandError, TokenStoreError) as error:
-            if is_denial := _is_locked_out(error):
-                self._update_copy("", None)
-            yield Failure(f"Error finding {self._paths[0]}: {error}", is_denial)
+            is_denial = _is_locked_out(error)
+            advice = self._set_all_aside() if is_denial else ""
+            yield Failure(f"Error finding {self._paths[0]}: {error}{advice}", is_denial)
             return
         if client.settings.token != self._token:  # Leases are revoked with the token that created them.
             self._token = client.settings.token
@@ -97,14 +98,14 @@ class Watcher:
                     yield from self._refresh(is_retry=True)
                     return
                 if is_denial := is_forbidden or isinstance(error, SecretNotFound) or _is_locked_out(error):
-                    self._update_copy(path, None)
+                    self._retire_copy(client, path, error)
                 # The mount is looked up again, because it may have been upgraded or replaced.
                 mount = self._mounts.pop(path, None)
                 step, exit_code = ("reading", 1) if mount else ("finding", 2)
                 message = f"Error {step} {path}: {error}"
                 if is_forbidden and isinstance(self._session, MachineSession):
                     message = f"{message.rstrip()}\n\n{denial_advice(self._session.credential.name, path, mount)}"
-                yield Failure(message, is_denial, exit_code)
+                yield Failure(message + self._advice(path) if is_denial else message, is_denial, exit_code)
 
     def _refresh_secret(self, client: Client, path: str) -> None:
         held = self._held.get(path)
@@ -115,7 +116,9 @@ class Watcher:
         requested = self._clock()
         mount = self._mounts[path]
         fields, metadata, response = read_fields(client, mount, path)
-        newer = self._newer_copy(client, path, fields, version := version_of(metadata))
+        version = version_of(metadata)
+        is_older = self._is_rolled_back(client, path, version)
+        newer = self._newer_copy(path, fields) if is_older else None
         self._held[path] = held = HeldSecret.from_response(
             response,
             fields if newer is None else newer,
@@ -126,35 +129,74 @@ class Watcher:
         ).replacing(held)
         if newer is None:
             self._outdated.discard(path)
-            self._update_copy(
-                path, (fields, version) if self._keeps_copies and mount.is_kv and not held.lease else None
-            )
+            self._update_copy(path, fields, version, is_older)
 
-    def _newer_copy(self, client: Client, path: str, fields: dict[str, Any], offered: Version) -> dict[str, Any] | None:
-        """Return the offline copy if the server has lost its version, and offers other ``fields``."""
-        if not (self._keeps_copies and isinstance(self._session, MachineSession)):
-            return None
-        copies = OfflineCopies(self._session.credential)
-        if not is_rolled_back(client, self._mounts[path], path, held := copies.version(path), offered):
-            return None
-        with suppress(OSError):  # A copy that cannot be decrypted has nothing to lose.
-            if (copied := copies.load(path)[0]) != fields:
+    def _is_rolled_back(self, client: Client, path: str, offered: Version) -> bool:
+        if not (self._keeps_copies and (copies := self._copies())):
+            return False
+        return is_rolled_back(client, self._mounts[path], path, copies.version(path), offered)
+
+    def _newer_copy(self, path: str, fields: dict[str, Any]) -> dict[str, Any] | None:
+        """Return the offline copy, whose version the server has lost, if it differs from the server's ``fields``."""
+        with suppress(OSError):  # It has been set aside, or is about to be.
+            if (copies := self._copies()) and (copied := copies.load(path)[0]) != fields:
                 if path not in self._outdated:
-                    _log.warning(_OUTDATED, held.number, path)
+                    _log.warning(_OUTDATED, copies.version(path).number, path)
                 self._outdated.add(path)
                 return copied
         return None
 
-    def _update_copy(self, path: str, secret: tuple[dict[str, Any], Version] | None) -> None:
-        """Save a machine's copy of a secret. Without ``secret``, delete it, and without ``path``, all copies."""
-        if not isinstance(self._session, MachineSession):
+    def _update_copy(self, path: str, fields: dict[str, Any], version: Version, is_older: bool) -> None:
+        if not (copies := self._copies()):
             return
-        copies = OfflineCopies(self._session.credential)
-        try:
-            if secret is None:
+        with self._logging_copy_errors():
+            if not self._keeps_copies:
+                copies.delete(path)
+            elif not self._mounts[path].is_kv or self._held[path].lease:
+                copies.set_aside(path)
+            else:
+                held = copies.version(path)
+                copies.save(path, fields, version, is_rolled_back=is_older)
+                if held.number and (is_older or not continues(held, version)) and (advice := self._advice(path)):
+                    _log.warning("the server no longer has the version %d of %s.%s", held.number, path, advice)
+
+    def _retire_copy(self, client: Client, path: str, error: Exception) -> None:
+        """Delete the copy only if the server has deleted its version, or a later one. Otherwise, set it aside."""
+        if not (copies := self._copies()):
+            return
+        is_deleted = False
+        with suppress(ClientError):
+            if isinstance(error, SecretNotFound) and (mount := self._mounts[path]).version == 2:
+                held, deleted = copies.version(path), version_of(error.metadata)
+                is_deleted = continues(held, deleted) and not is_rolled_back(client, mount, path, held, deleted)
+        with self._logging_copy_errors():
+            if is_deleted:
                 copies.delete(path)
             else:
-                copies.save(path, *secret)
+                copies.set_aside(path)
+
+    def _set_all_aside(self) -> str:
+        """Return the advice for this program's secrets."""
+        if copies := self._copies():
+            with self._logging_copy_errors():
+                copies.set_aside()
+        return "".join(map(self._advice, self._paths))
+
+    def _advice(self, path: str) -> str:
+        """Return a line that says how to get the values of a copy that was set aside, if there is one."""
+        if not (isinstance(self._session, MachineSession) and (copies := self._copies())):
+            return ""
+        command = shlex.join(["caveau", "machine", "set-aside", f"-machine={self._session.credential.name}", path])
+        return f"\nAn offline copy has been set aside. To print it, run: {command}" * bool(copies.set_aside_files(path))
+
+    def _copies(self) -> OfflineCopies | None:
+        """The credential changes when the host joins again."""
+        return OfflineCopies(self._session.credential) if isinstance(self._session, MachineSession) else None
+
+    @contextmanager
+    def _logging_copy_errors(self) -> Iterator[None]:
+        try:
+            yield
         except OSError as error:  # A full disk must not keep the service from starting.
             if (reason := error.strerror or str(error)) != self._copy_error:
                 _log.warning("cannot update the offline copy for outages of the server: %s", format_error(error))

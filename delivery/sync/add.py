@@ -32,7 +32,7 @@ from .passes import Syncer
 from .plan import Change
 from .processes import Processes
 from .project import FILE_NAME, Project, load_project, read_project_text
-from .rendering import parse_env
+from .rendering import format_names, parse_env, unmanaged_names
 from .state import Record, State, Update, is_service_running
 from .target import Target
 
@@ -87,6 +87,9 @@ def add(run: Invocation) -> int:
             )
         names = ", ".join(file.path for file in project.files)
         run.echo(f"Success! Caveau manages {names}. {FILE_NAME} has no secrets, so you can commit it.")
+        for change in changes:
+            if unmanaged := format_names(unmanaged_names(change.file, change.new.data), limit=None):
+                run.echo(f"In {change.file.path}, these variables stay unmanaged because of a reference: {unmanaged}")
         _describe_updates(project, record.load())
     if not is_service_running():
         run.echo("To keep the files current, run this once on this host: caveau sync install")

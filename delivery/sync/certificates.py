@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from ..versions import Version
+from ...agent.kv_versions import Version
 from .delivery import directories_of
 from .errors import ProjectError
 from .plan import Change, plan

@@ -70,6 +70,9 @@ def remove(run: Invocation) -> int:
                     finish(state)
                 record.delete(keeps_notes=bool(state.notes or state.update.paths))
             run.echo(f"Success! Caveau no longer manages {state.directory}. Its files stay as they are.")
+            if copies := record.kept_copies():
+                run.echo("These copies of overwritten files stay too. Delete those that you do not need:")
+                run.echo("\n".join(f"  {copy}" for copy in copies))
             if state.failure == "restart":
                 terminal.warn(f"Its containers do not have the last change yet. {state.message}")
             elif state.is_command_due:

@@ -66,7 +66,8 @@ def resumed(stored: State, memory: Memory, *, is_outdated: bool) -> State:
 
 
 def needs_secrets(state: State, memory: Memory, fingerprint: str, now: float, *, has_revisions: bool) -> bool:
-    is_unchanged = fingerprint == state.fingerprint and state.baselines.keys() == state.files.keys()
+    is_recorded = state.baselines.keys() == state.access.keys() == state.files.keys()
+    is_unchanged = fingerprint == state.fingerprint and is_recorded
     return not (is_unchanged and (has_revisions or now < memory.reread_time))
 
 

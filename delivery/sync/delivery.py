@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from ...agent.kv_versions import Version, continues
 from ...cli import dotenv, terminal
 from .command_files import compose_inputs, require_trusted_commands
 from .compose import copies
@@ -79,6 +80,7 @@ def deliver(
         versions={path: secret.version for path, secret in secrets.items()},
         files={change.file.path: change.delivered for change in changes},
         permissions={change.file.path: change.new.permissions for change in changes},
+        access={change.file.path: change.new.access for change in changes},
         staged={change.file.path: _digest_of(change.old) for change in writes},
         retired={change.file.path: _retired(state, change) for change in changes},
         reverted={change.file.path: change.reverted for change in changes if change.reverted},
@@ -90,11 +92,8 @@ def deliver(
     try:
         for change in writes:
             Target(directory, change.file.path).stage(change.new, committed.directories)
-            # Without versions, a server that was restored from a backup cannot be told from a rotation.
-            if change.old and (
-                change.objection or not all(secrets[path].version.number for path in change.file.secrets)
-            ):
-                copy = record.keep_copy(change.file.path, change.old.data, only_latest=not change.objection)
+            if change.old and (change.objection or _may_lose_values(change, state, secrets)):
+                copy = record.keep_copy(change.file.path, change.old.data, is_forced=bool(change.objection))
                 announce(directory, f"Saved the previous {change.file.path} as {copy}.")
         record.save(committed)
     finally:
@@ -111,7 +110,7 @@ def deliver(
         if has_secret and path not in state.files:
             _warn_about_git(directory / path)
         if has_secret and not change.old and change.new.mode & stat.S_IROTH:
-            _describe_readers(directory / path)
+            _describe_readers(project, directory / path)
         if change.old and change.file.mode < 0 and change.old.mode & ~change.new.mode & stat.S_IROTH:
             announce(directory, f'Other users can no longer read {path}. If a container must, set mode = "0644".')
         if change in writes and not project.compose:
@@ -186,6 +185,14 @@ def announce(directory: Path | str, text: str) -> None:
         print(f"{directory}: {text}", flush=True)
 
 
+def _may_lose_values(change: Change, state: State, secrets: Mapping[str, Fetched]) -> bool:
+    """Return whether the file's old values may be unknown to the server, although it shows no sign of a restore."""
+    if change.file.is_certificate or not change.old or change.old.data == change.new.data:
+        return False
+    versions = ((state.versions.get(path, Version()), secrets[path].version) for path in change.file.secrets)
+    return any(not offered.number or (held.number and not continues(held, offered)) for held, offered in versions)
+
+
 def _added_names(state: State, news: Sequence[Change]) -> list[str]:
     names = set(state.added_names if state.notes or state.is_command_due else ())
     for change in news:
@@ -209,10 +216,17 @@ def _with_proof(project: Project, state: State, replacement: _Replacement, proce
     compose = Compose(project, processes, environment_without(state.names))
     result = Survey([], Model({}), [], set(), set(), {})
     notes = [note for note in state.notes if note.value not in replacement.new_digests]  # after a rollback
-    noted = state._replace(notes=notes)
+    noted = state._replace(notes=notes, searched=())
     with suppress(ProjectError):
         result = survey(compose, state)
+    with suppress(ProjectError):
+        if not result.containers:  # Docker still lists the stopped ones while the Compose file is invalid.
+            result = result._replace(containers=list(filter(compose.is_local, compose.on_host())))
         noted = note_holders(compose, noted, result, replacement.contents, replacement.old_values)
+        if compose.program and replacement.has_old_files:
+            is_first = not (state.is_command_due or state.notes)
+            searched = [each.id for each in result.containers if is_first or each.id in state.searched]
+            noted = noted._replace(searched=searched)
     proof = prove(compose, state, result, replacement.contents, has_old_files=replacement.has_old_files)
     return copies.with_replaced(noted._replace(proof=proof), replacement.old_secrets, replacement.new_secrets)
 
@@ -232,10 +246,15 @@ def _prove_for_sharers(own: Record, replacement: _Replacement, processes: Proces
                     record.save(_with_proof(project, record.load(), replacement, processes))
 
 
-def _describe_readers(path: Path) -> None:
+def _describe_readers(project: Project, path: Path) -> None:
     directory = shlex.quote(str(path.parent))
     if all(parent.stat().st_mode & stat.S_IXOTH for parent in path.resolve().parents):
-        terminal.warn(f"Every user of this host can read {path}. To prevent that, run: chmod o-x {directory}")
+        advice = f'set owner to the service\'s user and mode = "0600" in {FILE_NAME}.'
+        # A container's user enters only what is mounted, and never the directories above that.
+        if path.resolve().is_relative_to(project.directory.resolve()) and not _is_mounted(project, project.directory):
+            command = shlex.join(["chmod", "o-x", str(project.directory)])
+            advice += f" If only containers read it, you can instead run: {command}"
+        terminal.warn(f"Every user of this host can read {path}. To prevent that, {advice}")
     elif not path.parent.stat().st_mode & stat.S_IXOTH:
         announce(
             path.parent, f"This directory is private. If a container's user must enter it, run: chmod 755 {directory}"

@@ -51,7 +51,7 @@ def edit_objection(file: File, old: bytes, new: bytes, last: Delivered | None) -
         try:
             before, after = (parse_env(data, raw=file.raw) for data in (old, new))
         except dotenv.DotenvError as error:
-            detail = f". Before you can import it, correct these lines or write out their values:\n{error}"
+            detail = f". Before you can import it, correct these lines:\n{error}"
         else:
             if not last and before and after and before.keys().isdisjoint(after):  # An import would erase the secret.
                 problem = f"{file.path} has none of the variables of {' and '.join(file.secrets)}."

@@ -14,7 +14,7 @@ from . import objections
 from .errors import ProjectError
 from .merge import Merge, differing, digests_of, merge
 from .project import File, Project
-from .rendering import format_names, render, render_env, values_of, variables_of
+from .rendering import format_names, render, render_env, unmanaged_names, values_of, variables_of
 from .source import Fetched, Source
 from .state import Baseline, Delivered, State, digest
 from .target import Content, Target
@@ -100,9 +100,8 @@ def _plan_file(
     else:
         draft = _draft_whole(file, old, last, fields, inputs)
     misplaced = objections.place_objection(project, state, file, old)
-    new = _with_permissions(
-        file, draft.data, None if misplaced or _has_planted_permissions(state, file, target, old) else old
-    )
+    is_trusted = not (misplaced or _has_planted_permissions(state, file, target, old))
+    new = _with_permissions(file, draft.data, old if old and is_trusted else _former_permissions(state, file))
     has_new_values = last is not None and last.values != draft.values
     rewritten = differing(draft.local, draft.remote) - draft.edits
 
@@ -171,6 +170,9 @@ def _draft_env(state: State, file: File, old: Content | None, remote: dict[str, 
         objection = objections.edit_objection(file, old.data, data, last) if old and old.data != data else None
         return _Draft(data, digest(remote), objection, base or {}, {} if isinstance(local, bytes) else local, remote)
     merged, objection = merge(base, local, remote), None
+    # The merge does not see such a line, and would take a new field of that name for one that the file lacks.
+    claimed = unmanaged_names(file, old.data).intersection(remote).difference(base)
+    merged = merged._replace(conflicts=merged.conflicts | claimed)
     if force:
         merged = Merge(remote, set(), merged.edits | merged.conflicts)
     if names := format_names(merged.conflicts):
@@ -199,6 +201,17 @@ def _has_planted_permissions(state: State, file: File, target: Target, old: Cont
     if not (old and last and permissions) or old.permissions == permissions or digest(old.data) == last.content:
         return False
     return target.may_be_swapped(old.user)
+
+
+def _former_permissions(state: State, file: File) -> Content | None:
+    """Return an empty file with the owner, mode and ACL that this one had at the last delivery."""
+    if not (access := state.access.get(file.path)):
+        return None
+    is_own = access.user in (-1, os.geteuid()) and access.group in (-1, os.getegid(), *os.getgroups())
+    if os.geteuid() != 0 and not is_own:
+        return None  # Only root can give a file away, and the mode was not meant for this user's group.
+    acl = None if access.acl is None else bytes.fromhex(access.acl)
+    return Content(b"", access.mode, access.user, access.group, acl)
 
 
 def _closed(file: File, content: Content) -> Content:

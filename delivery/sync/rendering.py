@@ -35,11 +35,20 @@ def render(file: File, fields: dict[str, Any]) -> bytes:
 
 
 def parse_env(data: bytes, *, raw: bool) -> dict[str, str]:
-    """Raises DotenvError."""
+    """Return the variables, except the `unmanaged_names`. Raises DotenvError."""
     try:
-        return (dotenv.parse_raw if raw else dotenv.parse)(decode_file_text(data))
+        text = decode_file_text(data)
     except UnicodeDecodeError:
         raise dotenv.DotenvError(f"it {NOT_TEXT_MESSAGE}.") from None
+    return dotenv.parse_raw(text) if raw else dotenv.parse(text, skip_unresolved=True)
+
+
+def unmanaged_names(file: File, data: bytes) -> set[str]:
+    """Return the variables whose values only the file's reader knows, as in ``DATA=${HOME}/data``."""
+    with suppress(dotenv.DotenvError, UnicodeDecodeError):
+        if file.is_env and not file.raw:
+            return set(dotenv.unresolved(decode_file_text(data)))
+    return set()
 
 
 def values_of(file: File, data: bytes) -> dict[str, str] | bytes:
@@ -50,10 +59,10 @@ def values_of(file: File, data: bytes) -> dict[str, str] | bytes:
     return data
 
 
-def format_names(names: Iterable[str]) -> str:
+def format_names(names: Iterable[str], limit: int | None = _MAX_NAMES_SHOWN) -> str:
     """Whoever edits a secret chooses its fields' names, so they are shortened and escaped."""
     shown = [printable(name[:64]) for name in sorted(names)]
-    return ", ".join(shown[:_MAX_NAMES_SHOWN]) + (" and others" if shown[_MAX_NAMES_SHOWN:] else "")
+    return ", ".join(shown[:limit]) + (" and others" if limit and shown[limit:] else "")
 
 
 def describe_edits(path: str, baseline: Baseline) -> str:

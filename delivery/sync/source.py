@@ -13,6 +13,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple, TypeVar
 
 from ...agent.held_secret import SecretNotFound
+from ...agent.kv_versions import Version, version_of
 from ...agent.lifetimes import SuspendAwareClock
 from ...cli import terminal
 from ...cli.client import APIError, Client, ClientError
@@ -22,7 +23,7 @@ from ...common.host.files import write_private
 from ..offline_copies import OfflineCopies
 from ..reading import Mount, find_mount, read_fields
 from ..session import LoginDenied, MachineSession
-from ..versions import Version, is_rolled_back, read_version, version_of
+from ..versions import is_rolled_back, read_version
 from .errors import Diagnosis, Outage, ProjectError, Reason
 from .project import CERTIFICATE_FIELDS, FILE_NAME, MAX_NAME_LENGTH, certificate_names
 from .state import State
@@ -212,9 +213,9 @@ class Source:
                 self._outage = _one_line(error)
                 if isinstance(error, LoginDenied) and self._session:
                     try:
-                        OfflineCopies(self._session.credential).delete()
+                        OfflineCopies(self._session.credential).set_aside()
                     except OSError as failure:
-                        self._outage += f" Its offline copies cannot be deleted: {failure.strerror}."
+                        self._outage += f" Its offline copies cannot be set aside: {failure.strerror}."
             else:
                 return self._client
         raise Outage(self._outage)

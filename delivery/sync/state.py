@@ -11,10 +11,10 @@ from contextlib import suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
+from ...agent.kv_versions import Version, surplus_copies
 from ...cli.machines.credentials import machines_directory
 from ...common.host.directories import open_directory
 from ...common.host.files import sync_path, write_private
-from ..versions import Version
 from .errors import Diagnosis, ProjectError
 
 SERVICE_LOCK = "service"
@@ -46,6 +46,15 @@ class Directory(NamedTuple):
     mode: int = 0o755
     user: int = -1
     group: int = -1
+
+
+class Access(NamedTuple):
+    """How to create a missing file. The fields are those of `Content`, with the ACL in hexadecimal."""
+
+    mode: int
+    user: int
+    group: int
+    acl: str | None
 
 
 class Proof(NamedTuple):
@@ -128,6 +137,8 @@ class State(NamedTuple):
     copies: Sequence[Copy] = ()
     copies_basis: str = ""  # the digest of the files in which the copies were last searched
     copies_files: Sequence[str] = ()  # the env files and the files of Compose's secrets and configs among them
+    access: Mapping[str, Access] = {}  # of each file at the last delivery
+    searched: Sequence[str] = ()  # the IDs of the containers that each pending delivery has searched for its old values
 
     @property
     def retired_values(self) -> set[str]:
@@ -227,6 +238,7 @@ class Record(NamedTuple):
                 baselines={path: Baseline(*each) for path, each in state.baselines.items()},
                 staged_baselines={path: Baseline(*each) for path, each in state.staged_baselines.items()},
                 directories={path: Directory(*each) for path, each in state.directories.items()},
+                access={path: Access(*each) for path, each in state.access.items()},
                 proof=Proof(*state.proof),
                 update=Update(*state.update),
                 notes=[Note(*note) for note in state.notes],
@@ -262,12 +274,18 @@ class Record(NamedTuple):
         marker = self.path.with_suffix(".lock")
         return marker.exists() and marker.stat().st_size > 0
 
-    def keep_copy(self, path: str, content: bytes, *, only_latest: bool) -> Path:
-        """Save what is overwritten, which may be the only copy of a password."""
-        tag = digest(path if only_latest else content)[:8]
-        copy = state_directory() / f"{self.name}.{tag}.{Path(path).name.lstrip('.')}.old"
+    def keep_copy(self, path: str, content: bytes, *, is_forced: bool) -> Path:
+        """Save what is overwritten, which may be the only copy of a password. Unforced copies have a limit."""
+        series = f"{self.name}.{digest(path)[:8]}"
+        prefix = self.name if is_forced else series
+        copy = state_directory() / f"{prefix}.{digest(content)[:8]}.{Path(path).name.lstrip('.')}.old"
         write_private(copy, content)
+        for surplus in surplus_copies(sorted(state_directory().glob(f"{series}.*.old"), key=os.path.getmtime)):
+            surplus.unlink()
         return copy
+
+    def kept_copies(self) -> list[Path]:
+        return sorted(state_directory().glob(f"{self.name}.*.old"))
 
     @property
     def removed_path(self) -> Path:
@@ -280,8 +298,7 @@ class Record(NamedTuple):
         return None
 
     def delete(self, *, keeps_notes: bool) -> None:
-        for file in state_directory().glob(f"{self.name}.*.old"):
-            file.unlink()
+        """The `kept_copies` stay."""
         if keeps_notes:
             self.path.replace(self.removed_path)
         else:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 from ...common.host.directories import open_directory
 from ...common.host.files import sync
 from .errors import ProjectError
-from .state import Directory, Record, digest
+from .state import Access, Directory, Record, digest
 
 _MAX_FILE_BYTES = 32 << 20  # the default limit of a request
 _ACL_ATTRIBUTE, _DEFAULT_ACL_ATTRIBUTE = "system.posix_acl_access", "system.posix_acl_default"
@@ -31,6 +31,10 @@ class Content(NamedTuple):
     # Without its ACL, the mode would give the group what the ACL gives to single users. A new file has None, and
     # inherits the directory's default ACL, unless another user could have set that.
     acl: bytes | None = None
+
+    @property
+    def access(self) -> Access:
+        return Access(self.mode, self.user, self.group, None if self.acl is None else self.acl.hex())
 
     @property
     def permissions(self) -> str:

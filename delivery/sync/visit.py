@@ -16,8 +16,8 @@ from pathlib import Path
 from threading import Thread
 
 from ...agent.errors import format_error
+from ...agent.kv_versions import Version
 from ...cli import terminal
-from ..versions import Version
 from . import decisions
 from .certificates import fetch_and_plan
 from .command_files import require_trusted_commands

@@ -416,7 +416,7 @@ def test_other_permissions_apply_to_a_file_with_the_same_content(home: Home) -> 
     path = home.write("app", "same")
     path.chmod(0o644)
     private = FileTemplateConfig(destination=str(path), perms=0o600)
-    assert not Destination(private).write(b"same")  # the command does not have to run
+    assert not Destination(private).write(b"same", {})  # the command does not have to run
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
@@ -424,9 +424,9 @@ def test_other_permissions_apply_to_a_file_with_the_same_content(home: Home) -> 
 def test_a_file_with_the_same_content_gets_its_owner(home: Home) -> None:
     path, last = home.write("app", "same"), home.write("app.bak", "last")
     other_owner = FileTemplateConfig(destination=str(path), user="65534", backup=True)
-    assert Destination(other_owner).write(b"same")
+    assert Destination(other_owner).write(b"same", {})
     assert last.read_text() == "last"
-    assert not Destination(other_owner).write(b"same")
+    assert not Destination(other_owner).write(b"same", {})
     assert path.stat().st_uid == 65534
 
 
@@ -553,3 +553,17 @@ def test_a_lease_is_renewed_while_a_command_runs_but_no_file_changes(caveau, hom
         finally:
             home.write("go", "")
         until(lambda: home.read("app") == "second")
+
+
+def test_a_file_is_kept_if_the_server_has_lost_its_version(caveau: Server, home: Home) -> None:
+    def render(password: str) -> list[str]:
+        caveau.seed({"secret/app": {"password": password}})
+        with home.agent(config):
+            until(lambda: home.read("app") == password, ignoring=OSError)
+        return [file.read_text() for file in home.directory.glob(".app.*.old")]
+
+    home.write("app.ctmpl", PASSWORD)
+    config = make_config(caveau, home, 'source = "$HOME/app.ctmpl"\ndestination = "$HOME/app"')
+    assert render("first") == render("rotated") == []
+    caveau.client.delete("secret/metadata/app")
+    assert render("older") == render("rotated again") == ["rotated"]

@@ -177,3 +177,7 @@ def test_the_parser_of_compose_agrees():
 def test_the_templates_are_the_values_that_compose_expands():
     text = """A=$PW # $NOTE\nB='$PW'\nno assignment\nexport C="x\nD=${PW}"\nE: ${PW:-none}\n# F=$PW\n"""
     assert templates(text) == [("A", "$PW"), ("C", '"x\nD=${PW}"'), ("E", "${PW:-none}")]
+
+
+def test_no_template_is_missed_after_faulty_lines_or_without_a_space():
+    assert templates("INHERITED\n" * 25 + "URL:db://${PW}\n") == [("URL", "db://${PW}")]

@@ -47,7 +47,7 @@ CAVEAU_ONLY_COMMANDS = {
     "link-vault", "operator verify",
     "grant add", "grant list", "grant remove",
     "machine add", "machine join", "machine list", "machine new-code", "machine remove", "machine show",
-    "machine manifests", "machine tune",
+    "machine manifests", "machine set-aside", "machine tune",
     "sync",
     "user accept", "user add", "user change-password", "user lost-phone", "user offboard", "user reset-password",
     "user revoke-sessions", "user sessions",

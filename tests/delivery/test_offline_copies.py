@@ -1,9 +1,9 @@
 """Only the holder of a machine's secret ID can read its offline copies."""
 
 import pytest
+from caveau.agent.kv_versions import Version
 from caveau.cli.machines.credentials import DIRECTORY_VARIABLE, MachineCredential
 from caveau.delivery.offline_copies import OfflineCopies
-from caveau.delivery.versions import Version
 
 
 def test_the_role_id_alone_does_not_decrypt_a_copy(tmp_path, monkeypatch):
@@ -14,3 +14,13 @@ def test_the_role_id_alone_does_not_decrypt_a_copy(tmp_path, monkeypatch):
     assert OfflineCopies(credential).load("secret/app")[0] == {"PW": "value"}
     with pytest.raises(OSError, match="earlier credential"):
         OfflineCopies(credential._replace(secret_id="other")).load("secret/app")
+
+
+def test_the_oldest_and_the_nine_newest_values_without_a_version_are_kept(tmp_path, monkeypatch):
+    monkeypatch.setenv("CAVEAU_MACHINES_DIR", str(tmp_path))
+    (tmp_path / "nas").mkdir()
+    copies = OfflineCopies(MachineCredential("nas", "http://127.0.0.1:1", secret_id="id"))
+    for number in range(13):
+        copies.save("kv/app", {"PW": number}, Version())
+    kept = [copies.load_set_aside(file, "kv/app")["PW"] for file in copies.set_aside_files("kv/app")]
+    assert kept == [0, *range(3, 12)]

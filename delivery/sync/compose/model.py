@@ -132,6 +132,10 @@ class Model(NamedTuple):
         compared = [self.service(name), self._resources(name, "volumes", "networks")]
         return [digest(compared), digest(self._resources(name, "secrets", "configs"))]
 
+    def definitions_of(self, name: str) -> list[dict[str, Any]]:
+        """Return a service, and the top-level definitions that it refers to."""
+        return [self.service(name), *self._resources(name, "volumes", "networks", "secrets", "configs")]
+
     def target(self, name: str) -> str:
         return digest(self.digests(name))
 

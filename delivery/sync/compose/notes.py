@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import time
@@ -224,6 +225,54 @@ def note_copies(compose: Compose, state: State, result: Survey) -> State:
         each for each in candidates if _mounted(compose, model, each, files) - _mounted(compose, Model({}), each, files)
     ]
     return with_forced_notes(state, [*copying, *mounting])
+
+
+def resolve_unknown(compose: Compose, state: State, result: Survey) -> State:
+    """Settle the notes from a change whose effect was unknown, by the variables that the services refer to.
+
+    A job without a container has no note, so the services that wait for it get a forced one. A container that has no
+    use for the change loses its note, which an unapplied edit would otherwise keep.
+    """
+    model = result.model
+    unknown = [note for note in state.notes if not (note.is_hash or note.is_forced)]
+    candidates = [each for each in result.containers if notes_on(each, unknown)]
+    absent_jobs = [name for name in {*model.services} - {*services_of(result.containers)} if model.waiters_of(name)]
+    edited = [each for each in candidates if each.id in state.searched and each.id not in result.matching]
+    if not model.config:
+        return state
+    state = state._replace(searched=())  # The variables are forgotten after this pass, so no later one can judge.
+    if not (edited or (candidates and absent_jobs)):
+        return state
+    variables = _with_derived(compose, state.update.variables)
+    users = _services_using(compose, model, variables)
+    files = [compose.project.directory / file.path for file in compose.project.files]
+    jobs = [job for job in absent_jobs if job in users or _mounted(compose, model, Container.absent(job), files)]
+    waiters = {name for job in jobs for name in model.waiters_of(job)}
+    waiting = [each for each in candidates if each in result.wanted and each.service in waiters]
+    # If the edit has removed a reference, the search has made another note for the old value.
+    unaffected = {each.id for each in edited if each.service not in users and has_same_files(compose, each)}
+    notes = [note for note in state.notes if not (note in unknown and note.key in unaffected and not note.value)]
+    return with_forced_notes(state._replace(notes=notes), waiting)
+
+
+def _services_using(compose: Compose, model: Model, variables: Collection[str]) -> set[str]:
+    """Return the services whose configuration may depend on one of these variables, or on a rendered template."""
+    try:
+        written = compose.model_as_written()
+    except ProjectError:
+        return set(model.services)
+    rendered = real_paths(compose.project.directory / file.path for file in compose.project.files if not file.is_env)
+    if rendered & files_read(compose):
+        return set(model.services)
+
+    def uses(name: str) -> bool:
+        if rendered & real_paths(compose.inputs.directory / path for path in written.env_files_of(name)):
+            return True
+        references = _REFERENCE.findall(json.dumps(written.definitions_of(name)))
+        names = {*references, *(model.service(name).get("environment") or ())}
+        return not written.service(name) or not names.isdisjoint(variables) or model.has_secret_of(name, variables)
+
+    return set(filter(uses, model.services))
 
 
 def _with_derived(compose: Compose, variables: Collection[str]) -> set[str]:

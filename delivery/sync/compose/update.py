@@ -17,6 +17,7 @@ from .notes import (
     note_copies,
     note_missed_outsiders,
     notes_on,
+    resolve_unknown,
     reviewed,
     with_forced_notes,
     without_restarted,
@@ -57,6 +58,7 @@ def _with_notes(compose: Compose, state: State, result: Survey) -> State:
         state = note_changes(compose, state, result)
         state = state._replace(notes=[*state.notes, *note_missed_outsiders(compose, state, result)])
     state = note_copies(compose, state, result)
+    state = resolve_unknown(compose, state, result)
     state = reviewed(compose, without_restarted(compose, state, result.containers), result)
     created = services_of(container for container in result.wanted if container.state == "created")
     starting = created if update.starts_created else sorted({*update.starting} & {*services_of(result.wanted)})

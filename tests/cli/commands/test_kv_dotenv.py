@@ -55,7 +55,7 @@ def test_an_exported_secret_is_imported_unchanged_after_it_was_deleted(caveau, p
 
 def test_nothing_is_stored_or_printed_if_part_of_it_would_be_wrong(caveau, path):
     caveau("kv", "put", path, "A=1", "my name=2")
-    for text, problem in (("A=2\nB=pa$sword", "line 2: $ can only"), ("# empty", "has no variables")):
+    for text, problem in (("A=2\nB=pa$sword", "$ in B as a reference"), ("# empty", "has no variables")):
         result = caveau("kv", "import", "-replace", path, "-", stdin=text)
         assert (result.code, problem in result.err) == (1, True)
     assert caveau("kv", "get", "-field=A", path).out == "1"
@@ -63,12 +63,18 @@ def test_nothing_is_stored_or_printed_if_part_of_it_would_be_wrong(caveau, path)
     assert (result.code, result.out, "rename 'my name'" in result.err) == (1, "", True)
 
 
-def test_the_rest_of_a_file_with_unresolved_references_is_imported_on_request(caveau, path):
+def test_the_rest_of_a_file_with_unresolved_references_is_imported(caveau, path):
     text = "DATA=${HOME}/data\nDB=$DATA/db\nPORT=${PORT:-80}\nUSER=ann\n"
-    assert "add -skip-unresolved" in caveau("kv", "import", path, "-", stdin=text).err
-    assert caveau("kv", "import", "-skip-unresolved", "-replace", path, "-", stdin=text).code == 1
-    assert "DATA, DB, PORT" in caveau("kv", "import", "-skip-unresolved", path, "-", stdin=text).err
+    result = caveau("kv", "import", path, "-", stdin=text)
+    assert (result.code, "DATA, DB, PORT" in result.err) == (0, True)
+    assert caveau("kv", "import", "-skip-unresolved", path, "-", stdin="PW=pa$sword\nUSER=ann").code == 0
     assert caveau("kv", "export", path).out == "USER=ann\n"
+
+
+def test_a_replacement_does_not_delete_a_field_whose_line_is_skipped(caveau, path):
+    caveau("kv", "put", path, "PW=only here")
+    assert caveau("kv", "import", "-replace", path, "-", stdin="PW=$ecret\nUSER=ann").code == 1
+    assert caveau("kv", "get", "-field=PW", path).out == "only here"
 
 
 def test_a_kubernetes_secret_is_decoded(caveau, path):

@@ -142,17 +142,53 @@ def test_an_error_page_of_a_proxy_is_not_a_denial(host):
 
 
 @pytest.mark.parametrize(
-    "command", ["machine remove nas", "kv delete secret/app", "grant remove -user=machine-nas secret/app"]
+    ("command", "is_kept"),
+    [
+        ("machine remove nas", True),
+        ("grant remove -user=machine-nas secret/app", True),
+        ("kv delete secret/app", False),
+        ("kv destroy -versions=1 secret/app", False),
+    ],
 )
-def test_a_denial_deletes_the_copy(host, command):
+def test_no_program_starts_after_a_denial_and_only_a_deletion_deletes_the_copy(host, command, is_kept):
     host.as_owner(*command.split())
     for _ in ("online", "offline"):
         result = host.run(*PRINT)
         assert (bool(result.returncode), result.stdout, host.copies()) == (True, "", [])
         host.point_to(f"http://{REFUSING_ADDRESS}")
+    kept = host.caveau("machine", "set-aside", "secret/app").stdout
+    assert (kept and json.loads(kept)) == ({"PW": PASSWORD} if is_kept else "")
 
 
-def test_one_start_deletes_the_copies_of_all_denied_secrets(host):
+@pytest.mark.parametrize("snapshot_has", ["no secret", "an earlier deletion"])
+def test_a_value_that_a_restore_has_lost_can_be_stored_again(host_of_stored_server, snapshot_has):
+    host = host_of_stored_server
+    host.as_owner("kv", *["metadata"] * (snapshot_has == "no secret"), "delete", "secret/db")
+    host.as_owner("operator", "raft", "snapshot", "save", "old.snap")
+    host.as_owner("kv", "put", "secret/db", "PW=only here")
+    assert host.run("-secret=secret/db", "true").returncode == 0
+    host.as_owner("operator", "raft", "snapshot", "restore", "old.snap")
+    assert "caveau machine set-aside -machine=nas secret/db" in host.run("-secret=secret/db", "true").stderr
+    (host.directory / "kept.json").write_text(host.caveau("machine", "set-aside", "secret/db").stdout)
+    host.as_owner("kv", "put", "secret/db", "@kept.json")
+    result = host.run("-secret=secret/db", "printenv", "PW")
+    assert (result.stdout, "set aside" in result.stderr) == ("only here\n", False)
+    assert host.caveau("machine", "set-aside", "secret/db").returncode == 2
+
+
+def test_a_new_credential_and_a_new_secret_at_the_path_do_not_destroy_the_copy(host):
+    code = host.as_owner("machine", "new-code", "-revoke", "-field=join_code", "nas")
+    assert host.caveau("machine", "join", input=code).returncode == 0
+    host.server.client.delete("secret/metadata/app")
+    host.server.seed({"secret/app": {"PW": "anew"}})
+    result = host.run(*PRINT)
+    assert (result.stdout, "set aside" in result.stderr) == ("anew\n", True)
+    host.server.seed({"secret/app": {"PW": "rotated"}})
+    assert host.run(*PRINT).stderr == ""
+    assert json.loads(host.caveau("machine", "set-aside", "secret/app").stdout) == {"PW": PASSWORD}
+
+
+def test_one_start_retires_the_copies_of_all_denied_secrets(host):
     secrets = {f"secret/more/{number}": {"PW": "more"} for number in range(10)}
     flags = [f"-secret={path}" for path in secrets]
     host.server.seed(secrets)
@@ -346,7 +382,7 @@ def test_other_users_cannot_read_the_file_of_an_export(host):
     assert (file.stat().st_mode & 0o777, file.read_text()) == (0o660, host.as_owner("kv", "export", "secret/db"))
 
 
-def test_the_copy_of_a_version_is_deleted_with_its_secret(host):
+def test_the_copy_of_a_version_is_retired_with_its_secret(host):
     assert host.run("-secret=secret/app?version=1", "-secret=secret/db", "true").returncode == 0
     host.as_owner("kv", "metadata", "delete", "secret/app")
     assert host.run(*PRINT).returncode

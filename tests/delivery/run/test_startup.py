@@ -48,7 +48,7 @@ def test_a_denial_outweighs_an_outage_and_deletes_only_its_own_copy(caveau):
             read(*SECRETS)
 
 
-def test_a_denied_login_deletes_all_copies(caveau):
+def test_a_denied_login_retires_all_copies(caveau):
     caveau.client.delete("auth/hosts/role/nas")
     with pytest.raises(CommandError, match="denied the login"):
         read("secret/a")

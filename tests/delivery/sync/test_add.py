@@ -206,3 +206,19 @@ def test_the_single_file_client_needs_only_the_standard_library(host):
     host.caveau("write-client", "client")
     subprocess.run([sys.executable, "-I", "-S", "client", "sync"], check=True)
     assert (files_with("hunter2"), runs()) == (3, 2)
+
+
+def test_lines_with_outside_references_stay_unmanaged(host):
+    text = "DATA=${HOME}/data # mine\nPW=hunter1\nURL=db://${PW}@$HOST\nUSER_NAME=ann\nPORT=${PORT:-80}\n"
+    ENV.write_text(text)
+    host.caveau("kv", "import", "-replace", "secret/nas/app", ".env")
+    assert "unmanaged because of a reference: DATA, PORT, URL" in host.sync("add", "secret/nas/app")
+    host.rotate("hunter2")
+    host.sync()
+    text = text.replace("hunter1", "hunter2")
+    assert (ENV.read_text(), host.statuses()) == (text, ["current"])
+    host.rotate("hunter2", PORT="81")
+    assert "have changed PORT" in host.sync(code=2)
+    assert ENV.read_text() == text
+    host.sync("-force", ".")
+    assert ENV.read_text() == text.replace("${PORT:-80}", "81")

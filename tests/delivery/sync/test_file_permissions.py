@@ -1,6 +1,7 @@
 """A file takes neither its ACL nor its mode from another user."""
 
 import os
+import re
 import struct
 import subprocess
 from pathlib import Path
@@ -52,3 +53,26 @@ def test_the_mode_of_a_replaced_file(host, sync):
     sync()
     assert replace_file(0o640) == 0o640  # as an editor does
     assert not replace_file(0o644) & 0o004
+
+
+def test_a_deleted_file_returns_with_its_owner_and_mode(host):
+    require_namespaces()
+    host.sync("add", "-file=pw", "-field=PW", "secret/nas/app")
+    file = Path("pw")
+    os.chown(file, OTHER_USER, OTHER_USER + 1)
+    file.chmod(0o640)
+    host.sync()
+    file.unlink()
+    host.sync()
+    status = file.stat()
+    assert (status.st_uid, status.st_gid, status.st_mode & 0o777) == (OTHER_USER, OTHER_USER + 1, 0o640)
+
+
+@pytest.mark.parametrize(("mount", "is_advised"), [("./keys:/keys", True), (".:/app", False)])
+def test_no_advice_closes_a_directory_that_a_container_mounts(host, monkeypatch, mount, is_advised):
+    monkeypatch.setattr("caveau.delivery.sync.delivery.stat.S_IXOTH", 0o100)  # The test's directory is private.
+    monkeypatch.setattr("caveau.delivery.sync.add._find_compose", lambda project: [])
+    Path("compose.yaml").write_text(f"services: {{db: {{volumes: [{mount}]}}}}")
+    output = host.sync("add", "-file=keys/pw", "-field=PW", "-mode=0644", "secret/nas/app")
+    assert "Every user of this host can read" in output
+    assert re.findall("chmod o-x (.*)", output) == [str(Path.cwd())] * is_advised

@@ -96,10 +96,10 @@ def test_root_can_use_the_home_of_a_user_and_see_that_users_status(sync, tmp_pat
     assert {path.stat().st_uid for path in machines.rglob("*")} == {OTHER_USER}
 
 
-def test_a_denied_login_deletes_the_offline_copies_and_an_outage_does_not(host, sync, tmp_path):
+def test_a_denied_login_retires_the_offline_copies_and_an_outage_does_not(host, sync, tmp_path):
     assert sync("add", "secret/nas/app")
     subprocess.run([*CAVEAU, "exec", "-machine=nas", "-secret=secret/nas/app", "--", "true"], check=True)
-    copies = list(tmp_path.glob("machines/nas/offline/*"))
+    copies = list(tmp_path.glob("machines/nas/offline/" + "?" * 64))
     with host.server.failing():
         sync()
     assert copies

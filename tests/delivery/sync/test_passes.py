@@ -245,7 +245,19 @@ def test_a_secret_without_versions_is_delivered_and_its_previous_file_kept(host,
     for password in ("hunter2", "hunter3"):
         host.caveau("kv", "put", "old/app", f"PW={password}")
         host.sync()
-    assert [path.read_text() for path in (Path("old"), *tmp_path.rglob("*.old"))] == ["hunter3", "hunter2"]
+    assert Path("old").read_text() == "hunter3"
+    assert sorted(path.read_text() for path in tmp_path.rglob("*.old")) == ["hunter1", "hunter2"]
+
+
+def test_a_file_is_kept_if_its_secret_was_created_anew_even_after_the_project_is_removed(host, tmp_path):
+    host.rotate("hunter2")
+    host.sync()
+    host.caveau("kv", "metadata", "delete", "secret/nas/app")
+    host.rotate("hunter3")
+    host.sync()
+    output = host.sync("remove")
+    (copy,) = tmp_path.rglob("*.pw.old")
+    assert (Path("keys/pw").read_text(), copy.read_text(), str(copy) in output) == ("hunter3", "hunter2", True)
 
 
 def test_an_unchanged_secret_is_not_read_again(host, service_pass):

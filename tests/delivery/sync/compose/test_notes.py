@@ -314,6 +314,40 @@ def test_a_job_runs_again_although_its_container_was_removed(host, start):
 
 
 @pytest.mark.long
+@pytest.mark.parametrize("rotate", [rotate_while_invalid, rotate_without_docker])
+def test_a_removed_job_runs_again_after_a_change_without_a_comparison(host, start, rotate):
+    shared, condition = {"volumes": ["./out:/out"]}, {"condition": "service_completed_successfully"}
+    before = start({
+        "job": service(command=["sh", "-c", "echo $$PW >/out/pw"], **USES_PASSWORD, **shared),
+        "web": service(command=["sh", "-c", "cat /out/pw >/pw; sleep 9999"], depends_on={"job": condition}, **shared),
+        "other-job": service(command=["sh", "-c", "true"]),
+        "dns": service(depends_on={"other-job": condition}),
+    })  # fmt: skip
+    docker("container", "prune", "--force")
+    rotate(host)
+    host.sync()
+    assert (inside("web"), running()["dns"]) == ("hunter2", before["dns"])
+
+
+@pytest.mark.long
+def test_after_an_invalid_file_an_edit_matters_only_if_the_container_has_the_old_value(host, start):
+    before = start({"db": service(**USES_PASSWORD), "dns": service()})
+    docker("stop", *before.values())
+    edit("dns", hostname="edited")
+    edit("db", environment={})
+    text = Path("compose.yaml").read_text()
+    Path("compose.yaml").write_text("{")
+    host.rotate("hunter2")
+    main(["sync"])
+    Path("compose.yaml").write_text(text)
+    host.sync()
+    docker("start", before["dns"])
+    host.sync()
+    docker("start", before["db"])
+    host.sync(code=2)
+
+
+@pytest.mark.long
 def test_the_advice_keeps_the_network_of_another_project(host, start, reports):
     start({"vpn": service(**MOUNTS_PASSWORD, container_name="tunnel")})
     Path("../media").mkdir()

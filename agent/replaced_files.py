@@ -1,0 +1,61 @@
+"""Keeps a rendered file whose values the server may have lost, as after a restore, before the agent replaces it."""
+
+from __future__ import annotations
+
+import glob
+import json
+import logging
+import os
+import sys
+import time
+from collections.abc import Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from .kv_versions import Version, continues, surplus_copies
+
+_log = logging.getLogger("caveau.agent.template")
+# The agent has no state directory, and another file next to the destination could disturb its reader.
+_ATTRIBUTE = "user.caveau.versions"
+
+
+class RenderedVersions:
+    """The versions of the KV secrets in a file, by path. They survive a restart if it can have extended attributes."""
+
+    def __init__(self, file: Path) -> None:
+        self._file = file
+        self._versions: Mapping[str, Version] = {}
+        with suppress(OSError, ValueError, TypeError, AttributeError):
+            if sys.platform == "linux":
+                stored = json.loads(os.getxattr(file, _ATTRIBUTE))
+                self._versions = {path: Version(int(number), float(at)) for path, (number, at) in stored.items()}
+
+    def record(self, versions: Mapping[str, Version], *, is_new_file: bool) -> None:
+        if versions and (is_new_file or versions != self._versions) and sys.platform == "linux":
+            with suppress(OSError):
+                os.setxattr(self._file, _ATTRIBUTE, json.dumps(versions).encode(), follow_symlinks=False)
+        self._versions = versions
+
+    def keep_if_lost(self, offered: Mapping[str, Version]) -> None:
+        """Keep the file unless the ``offered`` versions continue its own. Raises OSError."""
+        lost = [path for path, held in self._versions.items() if not continues(held, offered.get(path, held))]
+        if not lost:
+            return
+        copy = self._file.with_name(f".{self._file.name}.{time.time_ns()}.old")
+        link(self._file, copy)
+        self._versions = {}  # If the write fails, its retries need no further copy.
+        _log.warning(
+            "the server no longer has the rendered version of %s, because it was restored from a backup or the secret "
+            "was created anew. The previous file is kept as %s", ", ".join(lost), copy,
+        )  # fmt: skip
+        pattern = f".{glob.escape(self._file.name)}.{'[0-9]' * 19}.old"
+        for surplus in surplus_copies(sorted(self._file.parent.glob(pattern))):
+            surplus.unlink()
+
+
+def link(file: Path, copy: Path) -> None:
+    """Give a file a second name, under which it keeps its content and permissions when it is replaced."""
+    if os.link in os.supports_follow_symlinks:  # the target of a link must stay in its own directory
+        os.link(file, copy, follow_symlinks=False)
+    else:
+        os.link(file, copy)
