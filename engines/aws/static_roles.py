@@ -162,14 +162,14 @@ class StaticRoleRoutes(ConfigRoutes):
             api = await self.system.transact(self.api)
             keys = [key for key in (role.previous_key, role.access_key) if key not in ("", api.config.access_key)]
             missing = [key for key in keys if not await delete_access_key(api, role.username, key, role.assumed)]
-            if role.access_key in missing and 0 <= self.clock.time() - role.rotated < _CONSISTENCY_SECONDS:
-                raise ServiceFailed("AWS may not show the new access key yet: try again in a minute", temporary=True)
             if missing and role.account and not role.assumed and await users.own_account(api) not in ("", role.account):
                 await self.system.report_unconfirmed(
                     self.context.mount_point + req.path,
                     {"username": role.username, "key_id": missing},
                     f"its keys are in the AWS account {role.account}, which the mount no longer manages",
                 )
+            elif role.access_key in missing and 0 <= self.clock.time() - role.rotated < _CONSISTENCY_SECONDS:
+                raise ServiceFailed("AWS may not show the new access key yet: try again in a minute", temporary=True)
 
             async def forget(view: View) -> None:
                 self.system.unschedule(view, role.due, _SCHEDULE_PREFIX + p.name)

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 from caveau.auth import userpass
-from caveau.common.errors import InvalidCredentials, PermissionDenied, RateLimited
+from caveau.common.errors import InvalidCredentials, PermissionDenied, RateLimited, ServiceFailed
 from caveau.server.access.logins import listener_lockout
 from caveau.tests.server.access.logins.test_lockout import accessor, locked, server_with_ann, tune
 
@@ -85,6 +85,17 @@ async def test_an_address_is_limited_before_its_passwords_are_hashed(server, mon
     await login(server, PHONE)
     server.clock.advance(15 * MINUTE)
     await login(server, STRANGER)
+
+
+async def test_an_outage_of_a_directory_does_not_count_against_an_address(server, monkeypatch):
+    async def fail_to_connect(*_):
+        raise ServiceFailed("the directory cannot be reached", temporary=True)
+
+    with monkeypatch.context() as patch:
+        patch.setattr(userpass, "_verify_password", fail_to_connect)
+        for _ in range(21):
+            await assert_blocked(server, PHONE, error=ServiceFailed)
+    await login(server, PHONE)
 
 
 async def test_a_household_can_log_in_concurrently(server):

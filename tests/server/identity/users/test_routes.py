@@ -182,3 +182,8 @@ async def test_an_invitation_obeys_the_addresses_of_its_account(server):
     await server.call("update", "auth/userpass/users/mia", {"token_bound_cidrs": "192.0.2.0/24"})
     with pytest.raises(InvalidRequest, match="not allow logins from your address"):
         await invitation(server, "accept", token, password="only Mia knows")
+
+
+async def test_a_new_user_cannot_have_both_a_password_and_a_hash(server):
+    with pytest.raises(InvalidRequest, match="only one of"):
+        await create(server, "mia", password="a password", password_hash="a hash")

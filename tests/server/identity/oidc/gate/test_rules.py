@@ -164,6 +164,11 @@ async def test_the_warning_omits_a_user_without_a_password(server):
     assert warning.endswith(": bob.")
 
 
+async def test_the_warning_says_if_it_has_not_checked_everyone(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.identity.oidc.missing_factors._MAX_CHECKED_ENTITIES", 2)
+    assert "Only 2 users" in (await server.call("update", CLIENT, {"require_mfa": True}, headers=ADVICE)).warnings[-1]
+
+
 async def test_the_warning_names_only_users_whom_the_caller_may_read(server):
     await server.policy("applications", allow("identity/oidc/*"))
     token = await server.token(["applications"])

@@ -66,3 +66,13 @@ async def test_behind_a_proxy_the_check_goes_to_the_full_listener():
     server = await start(listeners=listeners)
     assert (await server.call("read", f"{CLIENT}/proxy")).data["server_address"] == "http://127.0.0.1:8200"
     await server.core.stop()
+
+
+async def test_a_wildcards_snippets_name_no_upstream_and_no_public_path(server):
+    await server.call("update", CLIENT, {"protected_address": "https://*.example"})
+    snippets = (await server.call("read", f"{CLIENT}/proxy", {"upstream": "upstream.example"})).data
+    assert "upstream.example" not in str(snippets)
+    assert "\n(caveau-app) {\n" in snippets["caddy"]
+    assert list(yaml.safe_load(snippets["traefik"])["http"]) == ["middlewares"]
+    with pytest.raises(InvalidRequest, match="cannot have public_paths"):
+        await server.call("read", f"{CLIENT}/proxy", {"public_paths": "/health"})
