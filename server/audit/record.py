@@ -15,7 +15,6 @@ from ...common.errors import (
 )
 from ...common.records import record_class
 from ...framework import Response
-from ..access.requests.wrapping import WRAPPING_POLICY
 
 if TYPE_CHECKING:
     from ...common.clock import Clock
@@ -52,7 +51,7 @@ class Frame:
 
 
 def is_accountable(token: TokenEntry | None) -> bool:
-    return token is not None and token.policies != (WRAPPING_POLICY,)
+    return token is not None and not token.is_wrapping
 
 
 class Recorder(Protocol):

@@ -30,8 +30,8 @@ from ..access.leases.abandoned import abandon_leftovers, report_abandoned
 from ..access.leases.lease import namespace_id_of
 from ..access.leases.revocations import schedule_token_lease_revocation
 from ..access.requests.request import LogicalRequest
-from ..access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY, WRAPPING_TOKEN_PATHS
-from ..access.tokens.entry import TokenEntry, random_id
+from ..access.requests.wrapping import CONTROL_POLICY, WRAPPING_TOKEN_PATHS
+from ..access.tokens.entry import WRAPPING_POLICY, TokenEntry, random_id
 from ..access.tokens.tokens import TokenStore
 from ..identity.store.refresh_grants import revoke_session_grants
 from ..mounts.layout import (

@@ -51,7 +51,6 @@ from ..access.requests.quota_enforcement import forbid_revocation_quota, revocat
 from ..access.requests.request import AfterCommit, CoreRequest, LogicalRequest
 from ..access.requests.uncancelled import run_to_completion
 from ..access.requests.wrapping import (
-    WRAPPING_POLICY,
     WRAPPING_TOKEN_PATHS,
     invalid_token_error,
 )
@@ -447,7 +446,7 @@ class Pipeline:
         if self._namespaces.active or not token.num_uses:  # a denial is a use, which only the active node can count
             call.token = token
             await _authorize_path(call)
-        if token.policies == (WRAPPING_POLICY,):
+        if token.is_wrapping:
             return ""
         return token.entity_id or tenant.tokens.hash(request.token)
 

@@ -10,7 +10,6 @@ from ...framework.toolkit.intact_reads import get_intact
 from ..access.expiry.expiry_index import entry_key
 from ..access.expiry.lease_index import escape, unescape
 from ..access.leases.revocations import PREFIX_LEASES_KIND
-from ..access.requests.wrapping import WRAPPING_POLICY
 from ..access.tokens import mount_generations
 from ..access.tokens.entry import ROOT_PATH, TokenEntry
 from ..access.tokens.generations import FIRST, cleanup_key
@@ -80,7 +79,7 @@ async def _wrapped_secret_ids(view: ReadView) -> list[TokenEntry]:
             name = folder.removesuffix("/")
             if raw := await get_intact(view, f"namespaces/{namespace}sys/token/id/{name}"):
                 token = TokenEntry.load(name, raw)
-                if token.policies == (WRAPPING_POLICY,) and token.path.endswith("/secret-id"):
+                if token.is_wrapping and token.path.endswith("/secret-id"):
                     tokens.append(token)
             await yielder.maybe_yield()
     return tokens

@@ -15,7 +15,6 @@ from ...framework.toolkit.intact_reads import IntactView, decrypt_intact
 from ...framework.toolkit.kv_backend import KvBackend
 from ...storage.prefix import PrefixView
 from ..access.logins.logins import ttl_bucket
-from ..access.requests.wrapping import WRAPPING_POLICY
 from ..access.tokens import lease_parents
 from ..access.tokens.entry import TokenEntry
 from ..mounts.layout import Namespace
@@ -94,7 +93,7 @@ async def _stored_tokens(namespaces: Namespaces, folder: str) -> AsyncIterator[T
 
 def _auth_method(token: TokenEntry, auth_types: Mapping[str, str]) -> str:
     """Return the type of the auth method that issued a token. ``auth_types`` has the types by mount point."""
-    if token.policies != (WRAPPING_POLICY,):  # the path of a wrapping token is that of the wrapped response
+    if not token.is_wrapping:  # the path of a wrapping token is that of the wrapped response
         point = ""
         for segment in token.path.split("/"):
             point += f"{segment}/"

@@ -10,7 +10,7 @@ from ...framework import Field, NoParams, Params, read, update
 from ..access.requests.privileged import root_view
 from ..access.requests.request import CoreRequest
 from ..access.requests.sent_links import UNOPENED, SentLink, SentLinks, find_link
-from ..access.requests.wrapping import WRAPPING_POLICY, Wrapping
+from ..access.requests.wrapping import Wrapping
 from ..access.tokens.entry import LOGIN
 from ..access.tokens.tokens import TokenStore
 from ..mounts.route_groups import RouteGroup
@@ -68,7 +68,7 @@ class SentLinkRoutes(RouteGroup):
         if (link := await find_link(root_view(req), self.tokens.hash(p.token))) is not None:
             return {"status": await self.sent_links.status(root_view(req), link)}
         token = await self.tokens.lookup(root_view(req), p.token)
-        return {"status": UNOPENED if token is not None and token.policies == (WRAPPING_POLICY,) else "unknown"}
+        return {"status": UNOPENED if token is not None and token.is_wrapping else "unknown"}
 
     async def _own_links(self, req: CoreRequest) -> list[SentLink]:
         sender = _sender(req)

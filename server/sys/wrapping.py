@@ -61,7 +61,7 @@ class WrappingRoutes(RouteGroup):
         is_sent_twice = is_caller and bool(req.data.get("token"))
         vault_would_reject("the wrapping token must not be both the caller's token and a parameter", when=is_sent_twice)
         if is_caller:  # its only use is already counted, so it is revoked after this request
-            if req.caller.policies != (wrapping.WRAPPING_POLICY,):
+            if not req.caller.is_wrapping:
                 raise InvalidRequest("wrapping token is not valid or does not exist")
             return await self.wrapping.unwrap_response(req, await wrapping.load_wrapped(root_view(req), req.caller))
         _, wrapped = await self.wrapping.consume(root_view(req), token)

@@ -25,6 +25,7 @@ from ....framework.stored_record import from_stored, later_field, stored_fields
 from ....framework.wire import parse_token
 from ....storage.store import Store
 from ...mounts.layout import token_cubbyhole_prefix
+from ..tokens.entry import WRAPPING_POLICY
 from ..tokens.tokens import TokenEntry, TokenStore
 from .envelope import envelope, is_empty
 from .privileged import root_view
@@ -36,7 +37,6 @@ UNWRAP, _REWRAP = "sys/wrapping/unwrap", "sys/wrapping/rewrap"
 CONSUMING_PATHS = frozenset({UNWRAP, _REWRAP})
 WRAPPING_TOKEN_PATHS = CONSUMING_PATHS | {"sys/wrapping/lookup"}
 """Paths of requests about a wrapping token."""
-WRAPPING_POLICY = "response-wrapping"
 CONTROL_POLICY = "control-group"
 """Policy of tokens that represent a request waiting for approvals, not a response."""
 _MAX_PUBLIC_BYTES = 16 << 10
@@ -142,7 +142,7 @@ class Wrapping:
     async def look_up(self, view: ReadView, token: str) -> tuple[TokenEntry, WrappedResponse]:
         """Return a wrapping token's entry and its stored response. Raises InvalidRequest if it is not valid."""
         entry = await self._tokens.lookup(view, token)
-        if entry is None or entry.policies != (WRAPPING_POLICY,):
+        if entry is None or not entry.is_wrapping:
             raise InvalidRequest(_INVALID)
         return entry, await load_wrapped(view, entry)
 

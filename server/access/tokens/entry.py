@@ -42,6 +42,7 @@ MOUNT_GENERATION = "mount_generation?"
 ORIGIN = "origin?"
 """Key in ``TokenEntry.extensions``: see ``TokenEntry.origin``. Absent if the token is its own origin."""
 ROOT_POLICY = "root"
+WRAPPING_POLICY = "response-wrapping"
 ROOT_PATH = "auth/token/root"
 """Path of root tokens that the server creates at initialization and with generate-root."""
 UNKNOWN_LOGIN = "unknown"  # in place of a ``login_key``
@@ -136,6 +137,10 @@ class TokenEntry(NamedTuple):
     @property
     def is_root(self) -> bool:
         return ROOT_POLICY in self.policies
+
+    @property
+    def is_wrapping(self) -> bool:
+        return self.policies == (WRAPPING_POLICY,)
 
     @property
     def is_direct_login(self) -> bool:

@@ -16,8 +16,8 @@ from typing import Final
 from ....common.errors import CaveauError, NeedsLeader, NotFound, PermissionDenied
 from ....framework.concurrency import tasks
 from ....storage.store import MAX_ATTEMPTS
-from ...access.requests.wrapping import CONTROL_POLICY, WRAPPING_POLICY
-from ...access.tokens.entry import ROOT_POLICY, TokenEntry
+from ...access.requests.wrapping import CONTROL_POLICY
+from ...access.tokens.entry import ROOT_POLICY, WRAPPING_POLICY, TokenEntry
 from ...mounts.layout import ROOT, Namespace
 from ...namespaces.namespaces import Namespaces
 from . import ledger

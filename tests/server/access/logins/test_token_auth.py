@@ -6,7 +6,7 @@ import asyncio
 
 import pytest
 from caveau.common.errors import CaveauError, InvalidRequest, NotFound, PermissionDenied
-from caveau.server.access.requests.wrapping import WRAPPING_POLICY
+from caveau.server.access.tokens.entry import WRAPPING_POLICY
 from caveau.tests.server.harness import Server, SlowStore
 
 # Allows the token operations that do not require sudo.
