@@ -11,11 +11,11 @@ from .reading import Mount, read_fields
 
 
 def read_version(client: Client, mount: Mount, path: str, number: int) -> tuple[dict[str, Any], dict[str, Any]]:
-    """Return the fields and the metadata, which are empty if the version is not available."""
+    """Return the fields and the metadata, which are empty if not available. A deleted version still has metadata."""
     try:
         return read_fields(client, mount, f"{path.partition('?')[0]}?version={number}")[:2]
-    except SecretNotFound:
-        pass  # It has been deleted or pruned.
+    except SecretNotFound as error:
+        return {}, error.metadata
     except APIError as error:
         if error.status != 403:  # A policy may allow only the latest version.
             raise

@@ -218,8 +218,9 @@ KINDS: Final[dict[str, ProblemKind]] = {
     ),
     "recycle_bin": ProblemKind(
         "The recycle bin is filling the disk",
-        "Purge deleted secrets with `caveau delete MOUNT/deleted/PATH`, and disabled mounts with `caveau delete "
-        "sys/deletions/ID`. If a job keeps deleting secrets, shorten `keep_deleted_for`, or enlarge the disk.",
+        "List deleted secrets with `caveau list MOUNT/deleted`, and purge each with `caveau delete "
+        "MOUNT/deleted/PATH`. Purge a disabled mount with `caveau delete sys/deletions/ID`. If a job keeps deleting "
+        "secrets, shorten `keep_deleted_for` for its later deletions, or enlarge the disk.",
         ends_with_role=True,
     ),
     "shared_email": ProblemKind(

@@ -36,8 +36,10 @@ def _set_grant(run: Invocation, level: str | None) -> int:
     api_path, path = f"sys/grants/{_holder_path(run)}", run.args[0]
     with run.on_error(f"Error changing the grant for {path}"):
         if level is None:  # a typo must not look like a successful removal
-            grants = ((run.client.read(api_path) or {}).get("data") or {}).get("grants") or {}
+            current = run.client.read(api_path)
+            grants = ((current or {}).get("data") or {}).get("grants") or {}
             if path not in grants:
+                run.print_warnings(current)
                 raise CommandError(f"No grant exists for {path}. Existing grants: {', '.join(grants) or 'none'}")
         response = run.client.patch(api_path, {"grants": {path: level}, "dry_run": run.flags.get_bool("dry-run")})
     return _print_grants(run, response)

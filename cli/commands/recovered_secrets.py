@@ -39,7 +39,9 @@ def _may_destroy_value(client: Client, kv_version: str, path: str, data: dict[st
         current = _read(client, path)
         if kv_version != "2":
             return bool(current) and current != data
-        return current.get("data") not in (None, data) and _keeps_one_version(client, path)
+        # A deleted version has no data here, but can be undeleted until it is destroyed.
+        has_value = bool(current) and not (current.get("metadata") or {}).get("destroyed")
+        return has_value and current.get("data") != data and _keeps_one_version(client, path)
     except APIError as error:
         if error.status != 403:
             raise

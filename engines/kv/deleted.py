@@ -46,7 +46,9 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
         if seconds := self.context.system.keep_deleted_for() if self.context.system else 0:
             await self._retain(req.storage, path, secret, int(self.clock.time() + seconds))
             for retained in await recycle_bin.surplus(req.storage, path):
-                await self._remove(req.storage, retained)
+                # Otherwise, a new editor could purge earlier secrets by deleting their own at the same path.
+                if not predates_grant(retained, req.subrequests(), deleted_access.PURGE):
+                    await self._remove(req.storage, retained)
         elif abandoned := await _partial_copy(req.storage, path):
             await self._remove(req.storage, abandoned)
         self.remove_secret(req.storage, path, secret)
@@ -240,6 +242,8 @@ class DeletedRoutes(SecretTransfer, DeletedMoves):
                 await self._remove(req.storage, retained)
 
         await caller.send("delete", self.metadata_path(p.path), handler=purge)
+        if not records and await deleted_access.is_visible_folder(req.storage, f"{p.path}/", caller):
+            raise InvalidRequest(f"{p.path} is a folder of deleted secrets: list it, and purge each secret in it")
         if covered == records:
             return None
         return Response(warnings=[f"What was deleted at {p.path} before you were granted access has not been purged."])

@@ -53,6 +53,11 @@ async def visible_keys(storage: ReadView, folder: str, after: str, limit: int, c
     return keys
 
 
+async def is_visible_folder(storage: ReadView, folder: str, caller: Caller) -> bool:
+    may_list = caller.may("list", LATEST_PREFIX + folder) and caller.may("list", f"metadata/{folder}")
+    return may_list and await _leads_to_visible(storage, folder, caller)
+
+
 async def _leads_to_visible(storage: ReadView, path: str, caller: Caller) -> bool:
     if not path.endswith("/"):
         return await is_visible(storage, path, caller)

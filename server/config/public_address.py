@@ -35,6 +35,13 @@ class PublicAddress(StoredRecord):
         """The host names and IP addresses that the server's certificate needs."""
         return (urlsplit(self.url).hostname or "", *self.other_names) if self.url else ()
 
+    @property
+    def other_urls(self) -> tuple[str, ...]:
+        """The URL with each of the other names in place of its host."""
+        url = urlsplit(self.url)
+        hosts = (f"[{name}]" if ":" in name else name for name in self.other_names)
+        return tuple(url._replace(netloc=f"{host}:{url.port}" if url.port else host).geturl() for host in hosts)
+
 
 def parse_url(text: str) -> str:
     """Return a public address without trailing slashes. Raises InvalidRequest.

@@ -138,7 +138,7 @@ class RestoreHold:
             is_restored = origin.instance_id != instance.id
             if is_restored or self._has_new_id:
                 public = PublicAddress.load(await get_intact(store, ADDRESS_KEY) or b"{}")
-                watched = _distinct((public.url, *origin.addresses, *instance.watched))
+                watched = _distinct((public.url, *origin.addresses, *instance.watched, *public.other_urls))
                 silent_seconds = 0 if is_restored else instance.silent_seconds
                 instance = replace(instance, watched=watched, silent_seconds=silent_seconds)
         elif not (stored[INSTANCE_KEY] or self._current.config.api_addr):

@@ -287,7 +287,7 @@ async def _move_deleted_secrets(
 ) -> list[str]:
     """Let the deleted secrets of a renamed folder follow it, and return a warning about those that stay.
 
-    The caller may not remember them, so unlike the other secrets, they never move to where a grant would reveal them.
+    The caller may not remember them, so unlike the other secrets, they never move to where others might see them.
     """
     engine = source.engine
     movable, staying = await engine.movable_deleted(source.storage, source.name, target.name, source.caller)

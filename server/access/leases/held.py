@@ -18,10 +18,13 @@ from ....framework.storage import View
 from ....storage.transaction import on_commit
 
 _HOLD: Final = (
-    "this server is a copy whose original is running, so the restore hold keeps it from revoking credentials in other "
-    "systems; revoke them on the original, or end the hold with `caveau delete sys/storage/restore-hold`"
+    "this server is a copy whose original is running, so the restore hold keeps it from revoking or replacing "
+    "credentials in other systems; do that on the original, or end the hold with "
+    "`caveau delete sys/storage/restore-hold`"
 )
 LEASES_REMAIN: Final = f"the request was applied and its tokens are revoked, but their leases remain valid: {_HOLD}"
+_MANAGED_ACCOUNTS: Final = frozenset({"static-roles", "static-role", "static-account", "roleset", "library"})
+"""Writing one of these can replace the password or the key of an account that the original manages."""
 
 _lease_owners: ContextVar[list[str] | None] = ContextVar("lease_owners", default=None)
 
@@ -37,7 +40,8 @@ def removes_credential(route: Route) -> bool:
     """Return whether an ``external`` route deletes a credential, or invalidates it by replacing it."""
     segments = route.template.split("/")
     is_rotation = any(segment.startswith("rotate") or segment == "check-in" for segment in segments)
-    return route.op == "delete" or is_rotation
+    adopts_account = bool(route.exists) and segments[0] in _MANAGED_ACCOUNTS
+    return route.op == "delete" or is_rotation or adopts_account
 
 
 @contextmanager

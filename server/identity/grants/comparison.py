@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 from ....framework.concurrency.cooperative_yield import CooperativeYield
 from ...access.policy import ACL, Policy
 from ...access.policy.kv_grants import GrantsACL, MountGrants, endpoints_of, is_folder
-from ...access.policy.restrictions import denies, matched_part, restricts
+from ...access.policy.restrictions import UNKNOWN, denies, matched_part, restricts
 from ...access.policy.samples import OTHER, relative_to, rule_segments, sample_names
 from ...access.policy.templating import render_rule
 from ...access.requests.request import CoreRequest
@@ -111,6 +111,17 @@ class Comparison:
                 if await self._can_have(member, added):
                     return difference
         return None
+
+    async def policies_distinguish(self, old: Place, new: Place) -> bool:
+        """Return whether a rule of any policy may apply differently at two places in one mount. Raises TooComplex."""
+        await self._load_policies()
+        pairs = list(zip(old.api_paths(), new.api_paths(), strict=True))
+
+        def distinguishes(pattern: str) -> bool:
+            parts = ((matched_part(pattern, first), matched_part(pattern, second)) for first, second in pairs)
+            return any(first != second or first == UNKNOWN for first, second in parts)
+
+        return bool(await self._narrowed(self._policies.values(), distinguishes))
 
     def describe_policy(self, name: str) -> str:
         """Name a policy for a message, if the caller may read it."""

@@ -47,6 +47,6 @@ def _union(first: MountGrants, second: MountGrants) -> Iterator[KvGrant]:
         if len({grant.level for grant in strongest}) > 1:
             raise InvalidRequest(
                 "one entity is reader and the other is writer of the same secrets, and no level combines the two. "
-                "Change one of these grants first"
+                "Change one of these grants first, which may be in a disabled mount"
             )
         yield replace(min(strongest, key=lambda grant: grant.since), path=path)

@@ -19,7 +19,7 @@ from ...access.policy.kv_grants import KvGrant, MountGrants, covers, is_folder, 
 from ...access.policy.samples import OTHER
 from ...access.requests.request import CoreRequest
 from ...mounts.mounts import Mount
-from .comparison import Comparison, Place, Transition
+from .comparison import Comparison, Place, TooComplex, Transition
 from .following import lost_restriction, outermost
 from .holders import MAX_GRANTS, Holder, Holders, grant_path_problem, may_grant, may_see
 
@@ -84,10 +84,17 @@ class GrantMove:
         return warnings
 
     async def would_expose(self, deleted: Mapping[str, Sequence[float]]) -> bool:
-        """Return whether a holder would gain access to deleted secrets if these followed. Call ``run`` first.
+        """Return whether anybody might gain access to deleted secrets if these followed. Call ``run`` first.
 
         ``deleted`` has the times of the deletions by the old name.
         """
+        no_grants = MountGrants((), self._old_uuid)
+        places = (Place(each.mount, each.path, no_grants) for each in (self._source, self._target))
+        try:
+            if await self._comparison.policies_distinguish(*places):
+                return True
+        except TooComplex:
+            return True
         moved = {old: self._target.path + old.removeprefix(self._source.path) for old in deleted}
         move = GrantMove(self._holders, self._req, self._source, self._target, moved)
         for holder, before, after in self._outcomes:

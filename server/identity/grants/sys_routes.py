@@ -91,14 +91,19 @@ class GrantRoutes(RouteGroup):
         return {"keys": existing(response.data["keys"])}
 
     @read(*_GRANT_PATHS, node="any", **_ROUTE_OPTIONS)
-    async def read_grants(self, req: CoreRequest, p: HolderParams) -> dict[str, Any]:
+    async def read_grants(self, req: CoreRequest, p: HolderParams) -> Response:
         """Show the grants of an entity or group.
 
         This requires the read capability on the entity or group, and on sys/policies/acl/grant-ID.
         """
         holder = await self._requested_holder(req, p)
         await authorize_reading(req, holder)
-        return {"grants": self.holders.levels_by_path(holder.record.grants)}
+        levels = self.holders.levels_by_path(holder.record.grants)
+        warning = (
+            f"{holder.label} also has grants in disabled mounts, which return if a mount is restored. To remove them, "
+            "replace or delete all of its grants."
+        )
+        return Response({"grants": levels}, warnings=[warning] * (len(levels) < len(holder.record.grants)))
 
     @update(*_GRANT_PATHS, restricts=True, **_ROUTE_OPTIONS)
     async def write_grants(self, req: CoreRequest, p: GrantsParams) -> Response:

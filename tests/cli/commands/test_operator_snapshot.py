@@ -263,6 +263,11 @@ def test_only_force_replaces_a_value_that_the_server_would_not_keep(caveau, file
             server.write("kv-v2/data/app", {"data": {"value": "current"}})
             recover("kv-v2/app")
             assert caveau("kv", "get", "-field=value", "kv-v2/app").out == expected
+        server.write("kv-v2/metadata/app", {"max_versions": 1})
+        for removal, code in (("delete", 2), ("destroy", 0)):
+            version = server.write("kv-v2/data/app", {"data": {"value": "current"}})["data"]["version"]
+            server.write(f"kv-v2/{removal}/app", {"versions": [version]})
+            assert recover("kv-v2/app").code == code
 
 
 def test_a_secret_that_requires_cas_can_be_written_back(caveau, files):

@@ -403,3 +403,16 @@ def test_a_locked_namespace_is_a_denial(caveau, client_file, tmp_path):
     result = host.caveau("exec", *PRINT)
     assert (result.stdout, host.copies()) == ("", [])
     assert "has been locked" in result.stderr
+
+
+@pytest.mark.parametrize("removal", ["delete", "destroy"])
+def test_a_removed_version_with_the_copys_number_does_not_hide_a_restore(host_of_stored_server, removal):
+    host = host_of_stored_server
+    host.as_owner("operator", "raft", "snapshot", "save", "old.snap")
+    host.as_owner("kv", "patch", "secret/app", "PW=newer")
+    assert host.caveau("exec", *PRINT).stdout == "newer\n"
+    host.as_owner("operator", "raft", "snapshot", "restore", "old.snap")
+    for number in range(2):
+        host.as_owner("kv", "patch", "secret/app", f"OTHER={number}")
+    host.as_owner("kv", removal, "-versions=2", "secret/app")
+    assert host.caveau("exec", *PRINT).stdout == "newer\n"

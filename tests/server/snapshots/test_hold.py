@@ -5,6 +5,8 @@ import random
 import secrets
 import shutil
 from contextlib import asynccontextmanager
+from dataclasses import replace
+from urllib.parse import urlsplit
 
 import pytest
 from aiohttp import web
@@ -263,3 +265,18 @@ async def test_a_failover_keeps_the_instance_id_so_that_no_lagging_node_looks_li
         new = servers.nodes[await servers.leader()]
         await asyncio.sleep(PROBE_SECONDS)
         assert (await new.get("sys/health"))[1]["caveau_instance_id"] == instance_id
+
+
+async def test_the_original_is_also_found_under_its_other_names(tmp_path, short_hour, monkeypatch):
+    load = hold.Origin.load
+    monkeypatch.setattr(hold.Origin, "load", lambda raw: replace(load(raw), addresses=()))  # api_addr is of no use
+    async with trial_in(tmp_path) as trial:
+        original = trial.original
+        port = urlsplit(original.url).port
+        await original.write("sys/config/address", address=f"http://127.0.0.2:{port}", other_names=["::1", "127.0.0.1"])
+        copy = await trial.start_copy(snapshot=await trial.save(original))
+
+        async def is_held():
+            return "restored_copy" in copy.problems.counts()
+
+        await poll(is_held, problem=lambda: copy.log)

@@ -176,3 +176,42 @@ async def test_a_restore_at_another_path_does_not_free_a_grant_from_a_deny_rule(
     with pytest.raises(InvalidRequest, match="cannot follow"):
         await server.call("update", f"{deletion}/restore", {"path": "old"})
     await server.call("update", f"{deletion}/restore")
+
+
+@pytest.mark.parametrize(
+    ("rule", "follows"),
+    [("v2/+/home/*", False), ("v2/+/family/*", False), ("v2/+/{{identity.entity.name}}/*", False), ("v2/*", True)],
+)
+async def test_deleted_secrets_stay_if_a_policy_tells_the_folders_apart(server, rule, follows):
+    await server.policy("other", rules(**{rule: "create read update"}))
+    await delete(server)
+    await server.move("v2/family/", "v2/home/")
+    assert await listing(server, "") == ["home/" if follows else "family/"]
+
+
+async def test_deleted_secrets_stay_if_the_policies_are_too_many_to_compare(server, monkeypatch):
+    monkeypatch.setattr("caveau.server.identity.grants.comparison._MAX_STEPS", 0)
+    await delete(server)
+    await server.move("v2/family/", "v2/home/")
+    assert await listing(server, "") == ["family/"]
+
+
+async def test_a_new_editors_deletions_displace_only_their_own(server, ann):
+    async def earlier_deletions(token, count):
+        for _ in range(count):
+            await server.put("family/wifi")
+            server.clock.advance(1)
+            await server.call("delete", "v2/metadata/family/wifi", token=token)
+        server.clock.advance(1)
+        return (await server.call("read", "v2/deleted/family/wifi")).data["earlier_deletions"]
+
+    assert await earlier_deletions(None, 3) == 2
+    await server.grant("ann", EDITOR)
+    assert await earlier_deletions(ann, 12) == 3 + 8
+
+
+async def test_grants_in_a_disabled_mount_are_not_hidden(server, ann):
+    await server.grant("ann", EDITOR)
+    assert not (await server.call("read", "sys/grants/entity/name/ann")).warnings
+    await disable(server)
+    assert "disabled mounts" in (await server.call("read", "sys/grants/entity/name/ann")).warnings[0]
