@@ -35,7 +35,12 @@ class SecretExpiry(SecretStore, ExpiringObjects):
     async def expiry_cause(self, storage: ReadView, name: str) -> AdvanceNotice | None:
         secret, now = await self.load_secret(storage, name), self.clock.time()
         expires_at = reminders.reportable_expiry(secret, now) if secret else None
-        return None if expires_at is None else describe_expiry("the secret", expires_at, now)
+        if secret is None or expires_at is None:
+            return None
+        if "T" not in (date := secret.custom_metadata[EXPIRES].strip()).upper():
+            # Whether a date has passed depends on the reader's time zone.
+            return AdvanceNotice(f"the secret's expiry date is {date}")
+        return describe_expiry("the secret", expires_at, now)
 
     async def dismiss_expiry(self, storage: View, name: str) -> None:
         """The dismissal is part of the secret, so it follows a move or a restore, and covers only the current date."""

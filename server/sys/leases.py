@@ -8,10 +8,12 @@ from typing import Annotated, Any
 
 from ...common.errors import InvalidRequest, NotFound, existing
 from ...framework import Field, NoParams, Params, Response, list_, read, update
+from ...framework.concurrency.cooperative_yield import CooperativeYield
 from ...framework.messages import tidying
 from ...framework.metrics import Metrics
+from ...framework.toolkit.intact_reads import IntactView
 from ...framework.wire import SECONDS
-from ..access.leases.lease import namespace_id_of
+from ..access.leases.lease import LeaseEntry, account_name, namespace_id_of
 from ..access.leases.leases import Leases
 from ..access.leases.revocations import Revocations
 from ..access.requests.privileged import root_view
@@ -59,6 +61,7 @@ class PrefixParams(ForcedParams):
 
 class ListParams(Params):
     prefix: Annotated[str, Field("Path to list.", LEASE_PREFIX)] = ""
+    accounts: Annotated[bool, Field("Add key_info with the account of each lease, such as a database user.")] = False
 
 
 class CountParams(Params):
@@ -98,9 +101,17 @@ class LeaseRoutes(RouteGroup):
     @list_("leases/lookup[/{prefix:path}]", sudo=True, in_namespaces=True, node="any")
     async def list_leases(self, req: CoreRequest, p: ListParams) -> dict[str, Any]:
         """List the IDs of the leases under a path."""
-        children = self.leases.index.children
-        keys = [key for prefix in await self._stored_prefixes(req, p.prefix) for key in await children(prefix)]
-        return {"keys": existing(sorted(set(keys)))}
+        children, prefixes = self.leases.index.children, await self._stored_prefixes(req, p.prefix)
+        prefix_by_key = {key: prefix for prefix in prefixes for key in await children(prefix)}
+        listing: dict[str, Any] = {"keys": existing(sorted(prefix_by_key))}
+        if p.accounts:
+            listing["key_info"], yielder = {}, CooperativeYield()
+            for key, prefix in prefix_by_key.items():
+                await yielder.maybe_yield()
+                entry = await self.leases.get(IntactView(root_view(req)), f"{prefix.rstrip('/')}/{key}")
+                if isinstance(entry, LeaseEntry) and (name := account_name(entry.internal)):
+                    listing["key_info"][key] = {"account": name}
+        return listing
 
     @update("leases/renew[/{url_lease_id:some}]", "renew[/{url_lease_id:some}]", writes=False, in_namespaces=True)
     @measured("expire.renew")

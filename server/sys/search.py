@@ -7,6 +7,8 @@ paths that the rules name exactly. The results are requested on the caller's beh
 
 from __future__ import annotations
 
+import re
+import unicodedata
 from collections.abc import AsyncIterator, Iterable, Mapping
 from math import inf
 from typing import Annotated, Any, NamedTuple
@@ -31,12 +33,13 @@ from .who_can import EntityAccess, TokensOf
 
 _MAX_RESULTS = 1000
 _MAX_QUERY_LENGTH = 1000
+_ACCENTS = re.compile(r"[\u0300-\u036f]")
 
 
 class SearchParams(Params):
     query: Annotated[str, Field(
-        "Words that must all appear in a secret's path or custom metadata, in any order. Not "
-        "case-sensitive."
+        "Words that must all appear in a secret's path or custom metadata, in any order. Case and accents "
+        "are ignored."
     )] = ""  # fmt: skip
     data: Annotated[bool, Field(
         "If true, also searches usernames and addresses in secret data, and returns them in the data field. Only "
@@ -82,7 +85,7 @@ class SearchRoutes(RouteGroup):
             raise InvalidRequest(f"limit must be between 1 and {_MAX_RESULTS}")
         if len(p.query) > _MAX_QUERY_LENGTH:
             raise InvalidRequest(f"query must not be longer than {_MAX_QUERY_LENGTH} characters")
-        words = p.query.lower().split()
+        words = _search_form(p.query).split()
         latest = self.clock.time() + p.expires_within if "expires_within" in p.given else None
         results, warnings = list[_SearchResult](), list[str]()
         if p.readable_by and not self.context.active:  # only the active node can find an entity's tokens
@@ -107,12 +110,11 @@ class SearchRoutes(RouteGroup):
                 continue
             if p.invalid_names and not path_problem("create", result.path):
                 continue
-            text = "\n".join(
-                (result.path, *(f"{name}={value}" for name, value in result.custom_metadata.items()))
-            ).lower()
+            notes = (f"{name}={value}" for name, value in result.custom_metadata.items())
+            text = _search_form("\n".join((result.path, *notes)))
             if not all(word in text for word in words):
                 logins = await result.view.logins(result.path) if p.data else ""
-                text += "\n" + logins.lower()
+                text += "\n" + _search_form(logins)
                 if not logins or not all(word in text for word in words):
                     continue
                 result = result._replace(data=dict(line.split("=", 1) for line in logins.splitlines()))
@@ -126,6 +128,10 @@ class SearchRoutes(RouteGroup):
         )
         info = {result.path: _format_result(result) for result in results}
         return Response({"keys": list(info), "key_info": info}, warnings=warnings)
+
+
+def _search_form(text: str) -> str:
+    return _ACCENTS.sub("", unicodedata.normalize("NFD", text.lower()))
 
 
 async def _visible_secrets(req: CoreRequest, routing: Routing, folder: str) -> AsyncIterator[_SearchResult]:

@@ -119,7 +119,10 @@ def test_a_secret_is_found_by_its_notes_and_expires(page, page_server, client, a
     os.kill(page_server.pid, signal.SIGHUP)  # instead of waiting a minute for the next check
     until(lambda: "secret/shop/mail" in str(client.read("sys/problems")))
     page.click("Dashboard")
-    page.wait_for_text(f"secret expires at {soon}")
+    page.wait_for_text(f"expiry date is {soon}")
+    page.click("Open the secret")
+    page.wait_for_text("Dovecot")
+    page.click("Dashboard")
     page.click("Dismiss")
     page.click("Dismiss the problem")
     until(lambda: "A secret expires" not in page.text)

@@ -44,6 +44,8 @@ def test_a_key_is_created_rotated_configured_and_deleted(keys, page, client, acc
     with page.as_phone():
         accessible()
         assert page.run("return document.documentElement.scrollWidth <= innerWidth")
+    page.run("location.reload()")
+    page.wait_for_text("aes256-gcm96, version 2")
     page.click("Delete key")
     page.wait_for_text("can never be decrypted again")
     page.click("Delete key")

@@ -1,6 +1,7 @@
 // Rewords the API's errors for readers who do not know its terms. The API keeps its messages, which clients compare.
 
 import { ApiError } from "./api";
+import { withLocalTimes } from "./format";
 import { serverText, verbatim } from "./translation";
 
 /** Pairs of the server's message and its replacement, in which NAME stands for the pattern's group. */
@@ -50,6 +51,15 @@ const REWORDINGS: [RegExp, string][] = [
     /^the snapshot is using a different set of unseal keys/,
     "The unseal keys were replaced after this snapshot was taken. If you have the old keys, restore it with the command “caveau operator raft snapshot restore -force FILE”, and then unseal this server with them.",
   ],
+  [
+    /^(?:metadata )?check-and-set parameter d(?:id|oes) not match/,
+    "Somebody has changed this in the meantime, so your change was not saved. Open it, and make the change again.",
+  ],
+  [/^invalid entity ID/, "One of the selected users no longer exists. Reload the page, and select the others again."],
+  [
+    /^cannot satisfy request, .* beyond the expiration of the CA certificate at (\S+Z)/,
+    "The certificate would outlast its CA, which expires on NAME. Choose a shorter lifetime, or renew the CA.",
+  ],
   [/^Not found\.$/, "This item was not found. It may have been deleted."],
   [/^permission denied$/, "You do not have permission to do this."],
 ];
@@ -59,7 +69,7 @@ export function errorText(error: Error): string {
   if (!(error instanceof ApiError) || !error.status) return error.message;
   for (const [pattern, text] of REWORDINGS) {
     const match = pattern.exec(error.message);
-    if (match) return text.replace("NAME", () => verbatim(match[1] ?? ""));
+    if (match) return text.replace("NAME", () => verbatim(withLocalTimes(match[1] ?? "")));
   }
   return serverText(error.message);
 }

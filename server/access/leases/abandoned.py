@@ -20,12 +20,10 @@ from ....framework.toolkit.intact_reads import get_intact
 from ....storage.store import Store
 from ...mounts.layout import Namespace
 from ..expiry.lease_index import escape
-from .lease import LeaseEntry
+from .lease import LeaseEntry, account_name
 
 FOLDER = "core/abandoned/"
 _MAX_NAMED = 10
-_NAME_FIELDS = ("username", "Username", "service_account_name", "accessor", "email", "application", "key_id", "objects")
-"""Where the engines keep the name of an account in a lease. Other fields may be secret."""
 
 
 def abandoned_key(namespace: Namespace, lease_id: str) -> str:
@@ -34,9 +32,7 @@ def abandoned_key(namespace: Namespace, lease_id: str) -> str:
 
 def abandoned_record(namespace: Namespace, lease: LeaseEntry, reason: str) -> bytes:
     """Return the entry for a lease. ``reason`` is a clause such as "its namespace was deleted"."""
-    return orjson.dumps(
-        {"lease_id": namespace.path + lease.id, "name": _account_name(lease.internal), "reason": reason}
-    )
+    return orjson.dumps({"lease_id": namespace.path + lease.id, "name": account_name(lease.internal), "reason": reason})
 
 
 async def abandon_unfinished_work(store: Store, namespace: Namespace, id_: str, path: str, reason: str) -> None:
@@ -50,7 +46,7 @@ async def abandon_credential(
     store: Store, namespace: Namespace, path: str, internal: Mapping[str, Any], reason: str
 ) -> None:
     """List the credential of a lease or role whose revocation the other system has not confirmed."""
-    record = {"lease_id": namespace.path + path, "name": _account_name(internal), "reason": reason}
+    record = {"lease_id": namespace.path + path, "name": account_name(internal), "reason": reason}
     await store.change({abandoned_key(namespace, _checksum([path, record["name"]])): orjson.dumps(record)})
     await report_abandoned(store)
 
@@ -63,13 +59,6 @@ async def abandon_leftovers(store: Store, namespace: Namespace, point: str, reas
             # The cause is part of the key, because a later mount at the same path can have other accounts.
             await store.change({abandoned_key(namespace, _checksum([subject, problem.cause])): orjson.dumps(record)})
             await report_abandoned(store)
-
-
-def _account_name(internal: Mapping[str, Any]) -> str:
-    template_fields = internal.get("fields")  # of LDAP
-    fields = {**internal, **(template_fields if isinstance(template_fields, dict) else {})}
-    names = [fields[name] for name in _NAME_FIELDS if fields.get(name)]
-    return " ".join(" ".join(map(str, name)) if isinstance(name, list) else str(name) for name in names)
 
 
 async def list_abandoned(store: Store) -> dict[str, Any]:

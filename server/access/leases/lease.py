@@ -14,6 +14,8 @@ from ....framework import Lease
 from ....framework.stored_record import StoredRecord, later_field
 from ..expiry.ttl import Lifetime, calculate_ttl
 
+_NAME_FIELDS = ("username", "Username", "service_account_name", "accessor", "email", "application", "key_id", "objects")
+"""Where the engines keep the name of an account in a lease. Other fields may be secret."""
 MAX_REVOKE_ATTEMPTS = 6
 """After this many failed revocations, a lease becomes irrevocable. It is then retried only once a day."""
 DAY_SECONDS = 86_400.0
@@ -61,6 +63,13 @@ class LeaseEntry(StoredRecord):
             self.kind, self.ttl, self.max_ttl, self.renewable, self.internal, id=self.id, issue_time=self.issue_time,
             is_revoked=self.is_revoked,
         )  # fmt: skip
+
+
+def account_name(internal: Mapping[str, Any]) -> str:
+    template_fields = internal.get("fields")  # of LDAP
+    fields = {**internal, **(template_fields if isinstance(template_fields, dict) else {})}
+    names = [fields[name] for name in _NAME_FIELDS if fields.get(name)]
+    return " ".join(" ".join(map(str, name)) if isinstance(name, list) else str(name) for name in names)
 
 
 def namespace_id_of(lease_id: str) -> str:

@@ -144,11 +144,17 @@ class EntityRoutes(RouteGroup):
 
     @list_("entity/id")
     async def list_entities(self, req: CoreRequest, p: NoParams) -> Response:
-        """List the IDs of all entities, with their names and aliases."""
-        mounts = AliasFormatter(self.router)
+        """List the IDs of all entities, with their names and aliases.
+
+        An entity that the caller may read also has its full_name, from the metadata key "name".
+        """
+        mounts, caller = AliasFormatter(self.router), Subrequests(req)
         info: dict[str, Any] = {}
         async for _, entity in self.identity.entities.items(self.identity.view(req)):
             info[entity.id] = {"name": entity.name}
+            full_name = (entity.metadata or {}).get("name")
+            if full_name and caller.may("read", f"identity/entity/id/{entity.id}"):
+                info[entity.id]["full_name"] = full_name
             if entity.aliases:
                 info[entity.id]["aliases"] = [mounts.format_summary(alias) for alias in entity.aliases]
         return list_response(info)

@@ -172,3 +172,9 @@ async def test_readable_by_keeps_only_what_the_entity_can_read(server):
     for name in ("shared", "private"):
         await server.call("update", f"kv-v1/{name}", {"a": "b"})
     assert (await server.call("read", "sys/search", {"readable_by": entity})).data["keys"] == ["kv-v1/shared"]
+
+
+@pytest.mark.parametrize("query", ["societe", "SOCIÉTÉ", "socie\u0301te\u0301", "owner=zoe"])
+async def test_accents_are_ignored(server, secrets, query):
+    await server.call("update", "kv-v2/metadata/Société", {"custom_metadata": {"owner": "Zoë"}})
+    assert await search(server, query=query) == ["kv-v2/Société"]

@@ -1,5 +1,6 @@
 import type { ComponentChildren, JSX } from "preact";
 import { useState } from "preact/hooks";
+import { searchForm, searchWords } from "../format";
 import { Field } from "./field";
 import { MAX_ROWS, TruncationNotice } from "./truncation-notice";
 
@@ -18,8 +19,8 @@ interface Props<T> {
 /** Renders a list that can be long, with a search that reaches every item. */
 export function SearchableList<T>({ items, label, textOf, children }: Props<T>): JSX.Element {
   const [search, setSearch] = useState("");
-  const words = search.toLowerCase().split(/\s+/).filter(Boolean);
-  const matches = items.filter((item) => words.every((word) => textOf(item).toLowerCase().includes(word)));
+  const words = searchWords(search);
+  const matches = items.filter((item) => words.every((word) => searchForm(textOf(item)).includes(word)));
   return (
     <>
       {search || items.length >= MIN_ITEMS_FOR_SEARCH ? (

@@ -5,7 +5,8 @@ import { readIfAllowed } from "../cluster/server-state";
 import { Card } from "../components/card";
 import { DialogButton } from "../components/dialog-button";
 import { errorText } from "../error-text";
-import { formatDateTime, pluralize } from "../format";
+import { formatDateTime, pluralize, withLocalTimes } from "../format";
+import { routeHref } from "../router";
 import { serverText, verbatim } from "../translation";
 import { DismissProblemForm } from "./dismiss-problem";
 import type { SealStatus } from "./seal-status";
@@ -85,9 +86,16 @@ export function ProblemCards({ problems, onDismissed }: { problems: Problem[]; o
       {problems.map(({ kind, title, subject, cause, since, advice, dismiss_path: path }) => (
         <Card key={title + subject} title={title} icon={TriangleAlert}>
           <p>{[verbatim(subject), since && `since ${formatDateTime(since)}`].filter(Boolean).join(", ")}</p>
-          <p role={kind === LOAD_FAILURE ? "alert" : undefined}>{serverText(cause)}</p>
+          <p role={kind === LOAD_FAILURE ? "alert" : undefined}>{serverText(withLocalTimes(cause))}</p>
           <p>
-            <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
+            {kind === "secret_expiry" ? (
+              <b>
+                <a href={routeHref("secrets", subject)}>Open the secret</a> to replace it, and set its new date under
+                Notes and expiry.
+              </b>
+            ) : (
+              <b>{advice.split("`").map((text, index) => (index % 2 ? <code key={index}>{text}</code> : text))}</b>
+            )}
           </p>
           {path ? (
             <DialogButton label="Dismiss" heading={title}>

@@ -25,6 +25,15 @@ export function UnsealPage({ status, error, reload }: Props): JSX.Element {
   const unseal = async (): Promise<void> => {
     try {
       await apiRequest("PUT", "sys/unseal", { key: share.trim() });
+    } catch (failure) {
+      // A wrong share shows only when the last one has arrived, and the server then discards all of them.
+      if (!/message authentication failed/.test(String(failure))) throw failure;
+      throw new Error(
+        status.t > 1
+          ? "At least one of these key shares is wrong, so the count has restarted. Check them, and enter them all again."
+          : "This key does not unseal this server. Check it, and enter it again.",
+        { cause: failure },
+      );
     } finally {
       setShare("");
       reload();

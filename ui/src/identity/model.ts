@@ -15,6 +15,8 @@ export interface Entity {
   policies: string[] | null;
   disabled: boolean;
   metadata?: Record<string, string> | null;
+  /** Only in list responses. */
+  full_name?: string;
   aliases: Alias[] | null;
   /** Includes the groups that contain those in `direct_group_ids`. */
   group_ids: string[] | null;

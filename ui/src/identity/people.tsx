@@ -76,7 +76,7 @@ export function PeoplePage(): JSX.Element {
       key={entity.id}
       icon={isMachine(entity) ? Server : undefined}
       name={entityDisplayName(entity)}
-      subtitle={describeLogins(entity)}
+      subtitle={[verbatim(entity.full_name ?? ""), describeLogins(entity)].filter(Boolean).join(". ")}
       href={routeHref("entity", entity.id)}
     >
       {isAdministrator(entity) ? <AdministratorBadge /> : null}
@@ -88,7 +88,7 @@ export function PeoplePage(): JSX.Element {
     <SearchableList
       items={entities}
       label={searchLabel}
-      textOf={(entity) => `${entity.name} ${describeLogins(entity)}`}
+      textOf={(entity) => `${entity.name} ${entity.full_name ?? ""} ${describeLogins(entity)}`}
     >
       {(matches) => (
         <ul class="list wrapped" aria-label={label}>

@@ -41,8 +41,8 @@ function parseCustomFields(text: string): Pair[] {
       // not JSON, just text in brackets
     }
   }
-  return text.split("\n").flatMap((line): Pair[] => {
-    const [, name, value] = /^(.*?): (.*)$/.exec(line) ?? [];
+  return text.split(/\r\n|\r|\n/).flatMap((line): Pair[] => {
+    const [, name, value] = /^(.*?): (.*)$/s.exec(line) ?? [];
     return value === undefined ? (line.trim() ? [["field", line]] : []) : [[name ?? "", value]];
   });
 }
@@ -57,6 +57,8 @@ const FIELD_BY_ENPASS_LABEL: Record<string, string> = {
 
 const fieldNameForLabel = (label: string): string =>
   FIELD_BY_ENPASS_LABEL[label.replace(/^\*/, "")] ?? keeperFieldName(label.replace(/^\*/, ""));
+
+const ROBOFORM_EMPTY_VALUE = "$DefaultValue$";
 
 /** Parse a RoboForm field, which has the form `name$,,,type,value`. */
 function parseRoboFormField(cell: string): Pair[] {
@@ -130,8 +132,9 @@ export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExpor
   const headers = columnHeaders(table);
   const isKeePassXc = KEEPASSXC_HEADERS.every((name) => headers.some((header) => headerMatches(header, name)));
   const joinsUris = headerMatches(headers[kinds.indexOf(URL_FIELD)] ?? "", "loginuri");
+  const isRoboForm = kinds.includes(TRAILING_FIELDS_COLUMN);
   // Rows may be longer than the header.
-  const allowsExtraCells = kinds.includes(TRAILING_FIELDS_COLUMN) || table.headerIndex < 0;
+  const allowsExtraCells = isRoboForm || table.headerIndex < 0;
   const result: Omit<ParsedExport, "product"> = { items: [], skipped: [], skippedParts: omittedParts(table, kinds) };
 
   // A wrong cell count means that an unquoted separator or line break split a value, possibly the password.
@@ -170,8 +173,9 @@ export function tableToItems(table: CsvTable, kinds: string[]): Omit<ParsedExpor
     result.items.push({
       folders: isKeePassXc ? folders.slice(1) : folders,
       name,
-      // RoboForm's empty value.
-      values: collectValues([...standard, ...extra].filter(([, value]) => value !== "$DefaultValue$")),
+      values: collectValues(
+        [...standard, ...extra].filter(([, value]) => !isRoboForm || value !== ROBOFORM_EMPTY_VALUE),
+      ),
     });
   };
   table.rows.slice(table.headerIndex + 1).forEach(addRow);

@@ -12,6 +12,7 @@ import { Snippet } from "../components/snippet";
 import { Table } from "../components/table";
 import { requireUnchanged } from "../components/unchanged";
 import { useQuery } from "../components/use-query";
+import { parseHostName } from "../format";
 import { quoteShell } from "../quoting";
 import { verbatim } from "../translation";
 import { certificateNamePath, fetchMachine, type Machine } from "./machines-api";
@@ -78,7 +79,7 @@ function NameForm({ machine, onChanged, onClose }: Props & { onClose: () => void
   const [name, setName] = useState("");
   const [pkiMount, setPkiMount] = useState("");
   const add = async (): Promise<void> => {
-    await create(certificateNamePath(name.trim().toLowerCase().replace(/\.$/, "")), {
+    await create(certificateNamePath(parseHostName(name).toLowerCase().replace(/\.$/, "")), {
       machine: machine.name,
       mount: machine.mount.replace(/\/$/, ""),
       ...(pkiMount.trim() ? { pki_mount: pkiMount.trim() } : {}),

@@ -51,6 +51,9 @@ export async function createSchedule(name: string, settings: Record<string, stri
 }
 
 /** Take a snapshot now, which the server does for a write without settings. */
-export const takeSnapshotNow = (name: string): Promise<void> => writeSchedule(name, {});
+export async function takeSnapshotNow(name: string): Promise<void> {
+  await readScheduleConfig(name); // The write would take a deleted schedule for a new one that lacks its settings.
+  await writeSchedule(name, {});
+}
 
 export const deleteSchedule = (name: string): Promise<void> => remove(`${SNAPSHOT_CONFIG_PATH}/${encodePath(name)}`);

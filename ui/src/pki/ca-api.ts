@@ -16,6 +16,7 @@ import {
 import { fetchCapabilities } from "../capabilities";
 import { listMounts, trimMountPath } from "../engines/mounts";
 import { formatTtl, parseTtl } from "../engines/ttl";
+import { parseHostName } from "../format";
 import { listCertificates } from "./certificates-api";
 
 export interface Issuer {
@@ -214,7 +215,7 @@ export function guessDomain(host: string): string {
 
 /** Split text at commas into lowercase domains, without leading wildcards as in `*.home.lan`. Throws on a space in one. */
 export function parseDomains(text: string): string[] {
-  const domains = text.split(",").map((domain) => domain.trim().replace(/^(\*?\.)+/, ""));
+  const domains = text.split(",").map((domain) => parseHostName(domain).replace(/^(\*?\.)+/, ""));
   // A template names fields in which case matters, and may have spaces.
   const isTemplate = (domain: string): boolean => domain.includes("{{");
   if (domains.some((domain) => !isTemplate(domain) && /\s/.test(domain)))

@@ -6,7 +6,7 @@ import { DownloadLink } from "../components/download";
 import { Field } from "../components/field";
 import { Form } from "../components/form";
 import { Select } from "../components/select";
-import { parseNameList } from "../format";
+import { parseHostName, parseNameList } from "../format";
 import { useUnsavedChangesWarning } from "../router";
 import { isIpAddress, readRole } from "./ca-api";
 import { ForbiddenDomainNotice } from "./forbidden-domain";
@@ -43,7 +43,7 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   const [forbidden, setForbidden] = useState<{ domain: string; permitted: string[] } | null>(null);
   const explainRejection = async (error: unknown): Promise<never> => {
     const permitted = hasStatus(error, 400) ? await fetchPermittedDomains(mount) : [];
-    const host = name.trim().toLowerCase();
+    const host = parseHostName(name).toLowerCase();
     if (host.includes(".") && !isIpAddress(host) && !isPermitted(host, permitted)) {
       const settings = await nullOnStatus(readRole(mount, role), 403, 404);
       setForbidden({ domain: suggestCaDomain(host, settings?.allowed_domains ?? []), permitted });
@@ -53,12 +53,12 @@ export function NewCertificateForm({ mount, roles, domain = "home.lan", onCreate
   const create = async (): Promise<void> => {
     setForbidden(null);
     const response = await post<IssueResponse>(`${encodePath(mount)}issue/${encodeURIComponent(role)}`, {
-      common_name: name.trim(),
+      common_name: parseHostName(name),
       ip_sans: parseNameList(addresses),
       ...(ttl ? { ttl } : {}),
     }).catch(explainRejection);
     setFiles({
-      name: name.trim(),
+      name: parseHostName(name),
       chain: [response.certificate, ...(response.ca_chain ?? [])].join("\n"),
       key: response.private_key,
     });

@@ -82,6 +82,8 @@ function MetadataForm({ kv, name, notes, onSaved, onClose }: Props & { onClose: 
       <Field
         label="Expires"
         type="date"
+        min="2000-01-01" // Otherwise, a year with two digits is saved as one of the first century.
+        max="9999-12-31"
         value={expires.slice(0, 10)}
         onValueChange={setExpires}
         hint="The date on which this password or key expires in the system that issued it. The server reminds its administrators a week before."

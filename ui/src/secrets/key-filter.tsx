@@ -1,12 +1,13 @@
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { searchForm } from "../format";
 
 const MIN_KEYS = 12;
 
 /** Return a search field, if a secret has many keys, and a test for the keys to show. Other keys always pass it. */
 export function useKeyFilter(keys: string[]): [JSX.Element | null, (key: string) => boolean] {
   const [text, setText] = useState("");
-  const hidden = new Set(keys.filter((key) => !key.toLowerCase().includes(text.trim().toLowerCase())));
+  const hidden = new Set(keys.filter((key) => !searchForm(key).includes(searchForm(text.trim()))));
   const field = (
     <div class="key-filter">
       <input

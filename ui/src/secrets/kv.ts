@@ -30,6 +30,14 @@ export class KvMount {
   }
 }
 
+/** Return a typed path as the server stores it, without a leading slash or repeated ones. */
+export const parseSecretPath = (text: string): string =>
+  text
+    .trim()
+    .split("/")
+    .filter((part, index, all) => part || index === all.length - 1)
+    .join("/");
+
 const isKvV2 = ({ options }: Pick<Mount, "options">): boolean => options?.version === "2";
 
 export const toKvMount = (mount: Pick<Mount, "path" | "options" | "keep_deleted_for">): KvMount =>

@@ -1,6 +1,7 @@
 // Searches the secrets of all mounts.
 
 import { listWithInfo } from "../api";
+import { searchForm } from "../format";
 
 /** The server's limit for one search. */
 export const MAX_SEARCH_RESULTS = 1000;
@@ -23,16 +24,16 @@ interface SearchQuery {
   /** Only secrets that expire within this many seconds, earliest first. */
 }
 
-/** Check whether a hit's path, metadata or data contains every one of the lowercase `words`. */
+/** Check whether a hit's path, metadata or data contains every one of the `words`, which are in `searchForm`. */
 export function matchesAllWords({ path, notes, data }: SearchHit, words: string[]): boolean {
   const values = Object.entries({ ...notes, ...data }).map((entry) => entry.join("="));
-  const text = [path, ...values].join("\n").toLowerCase();
+  const text = searchForm([path, ...values].join("\n"));
   return words.every((word) => text.includes(word));
 }
 
-/** Move hits whose name equals the lowercase `text` to the front, since Enter opens the first hit. */
+/** Move hits whose name equals `text` to the front, since Enter opens the first hit. */
 export function exactMatchesFirst(hits: SearchHit[], text: string): SearchHit[] {
-  const isExactMatch = ({ path }: SearchHit): boolean => path.toLowerCase().endsWith(`/${text}`);
+  const isExactMatch = ({ path }: SearchHit): boolean => searchForm(path).endsWith(`/${text}`);
   return [...hits.filter(isExactMatch), ...hits.filter((hit) => !isExactMatch(hit))];
 }
 

@@ -5,6 +5,7 @@ import { ErrorMessage } from "../components/error-message";
 import { ListItem } from "../components/list-item";
 import { useQuery } from "../components/use-query";
 import { VirtualList } from "../components/virtual-list";
+import { searchForm, searchWords } from "../format";
 import { navigate, routeHref } from "../router";
 import { verbatim } from "../translation";
 import {
@@ -53,7 +54,7 @@ export function SecretSearch({ folder = "", knownPaths = [], placeholder = "Sear
     addEventListener("keydown", handleShortcut);
     return () => removeEventListener("keydown", handleShortcut);
   }, []);
-  const words = text.toLowerCase().split(/\s+/).filter(Boolean);
+  const words = searchWords(text);
   useEffect(() => {
     if (!text && (history.state as SavedSearch | null)?.secretSearch) saveSearch("");
   }, [text]);
@@ -147,7 +148,7 @@ function SearchResults({
   const text = words.join(" ");
   const byName = useSearch(text, folder, false);
   const byData = useSearch(text, folder, true);
-  const matchesAnyWord = (name: string): boolean => words.some((word) => name.toLowerCase().includes(word));
+  const matchesAnyWord = (name: string): boolean => words.some((word) => searchForm(name).includes(word));
   const candidates = [
     ...(byName.hits ?? knownPaths.map((path): SearchHit => ({ path, notes: {} }))),
     ...(byData.hits ?? []),

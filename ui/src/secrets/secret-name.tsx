@@ -6,6 +6,7 @@ import { Select } from "../components/select";
 import { navigate } from "../router";
 import { verbatim } from "../translation";
 import { formatLocation, type KvLocation } from "./accessible-paths";
+import { parseSecretPath } from "./kv";
 
 interface Props {
   /** The folders to choose from. */
@@ -21,7 +22,7 @@ export function SecretNameForm({ locations, submitLabel, onClose }: Props): JSX.
   const open = async (): Promise<void> => {
     const location = locations[Number(selectedIndex)];
     onClose?.();
-    if (location) navigate("secrets", location.kv.path + location.folder + name.trim().replace(/^\/+/, ""));
+    if (location) navigate("secrets", location.kv.path + location.folder + parseSecretPath(name));
   };
   return (
     <Form action={open} submitLabel={submitLabel} onCancel={onClose}>

@@ -3,7 +3,7 @@
 import { useMemo, useRef, useState } from "preact/hooks";
 import { listWithInfo, nullOnStatus } from "../api";
 import { useFailureNotice } from "../components/use-query";
-import { formatDuration, formatTimeAgo, secondsUntil } from "../format";
+import { formatRelativeTime, formatTimeAgo, secondsUntilDate } from "../format";
 import { EXPIRES_KEY } from "./custom-metadata";
 import type { KvMount } from "./kv";
 import { isDeleted, type Version } from "./secrets-api";
@@ -28,9 +28,10 @@ const isLatestDeleted = ({ current_version: newest = 0, versions }: SecretMetada
 
 /** Return a secret's expiry if it is near, or else when it last changed. Empty without metadata. */
 function summarize({ current_version: version, updated_time: time, custom_metadata: notes }: SecretMetadata): string {
-  const secondsLeft = secondsUntil(notes?.[EXPIRES_KEY] ?? "");
+  const expires = notes?.[EXPIRES_KEY] ?? "";
+  const secondsLeft = secondsUntilDate(expires);
   if (secondsLeft < EXPIRY_WARNING_SECONDS)
-    return secondsLeft > 0 ? `Expires in ${formatDuration(secondsLeft)}` : "Expired";
+    return secondsLeft >= 0 ? `Expires ${formatRelativeTime(expires)}` : "Expired";
   return version && time ? `Changed ${formatTimeAgo(time)}, version ${version}` : "";
 }
 

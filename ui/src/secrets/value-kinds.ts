@@ -45,17 +45,15 @@ const PASSWORD_KEYS = [
 /** These may be masked, but are no password. */
 const DESCRIPTIVE_KEY = /^(user|login|e-?mail|ur[il]|web ?site|notes?$)|hint/i;
 
-/** Return the key and value of the password, or else of what comes closest to one. Throws if there are no values. */
+/** Return the key and value of the password, or else of another credential. Throws if there is none. */
 export function primaryEntry(data: Data): [string, string] {
   const entries = sortedEntries(data).map(([name, value]): [string, string] => [name, formatValue(value)]);
   const sensitive = entries.filter(([name, value]) => !isNonSensitive(name, value) && !isTotp(name, value));
   const [first] = [
     ...PASSWORD_KEYS.flatMap((pattern) => sensitive.filter(([name]) => pattern.test(name.trim()))),
     ...sensitive.filter(([name]) => !DESCRIPTIVE_KEY.test(name)),
-    ...sensitive,
-    ...entries,
   ];
-  if (!first) throw new Error("This secret has no values.");
+  if (!first) throw new Error("This secret has no password. Open it to see its values.");
   return first;
 }
 

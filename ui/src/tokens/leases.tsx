@@ -1,7 +1,7 @@
 import { ChevronRight, Folder } from "lucide-preact";
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { encodePath, listKeys, post } from "../api";
+import { encodePath, listWithInfo, post } from "../api";
 import { type CapabilityCheck, fetchCapabilities } from "../capabilities";
 import { ConfirmButton } from "../components/confirm-button";
 import { Form } from "../components/form";
@@ -13,8 +13,16 @@ import { RelativeTime } from "../components/relative-time";
 const RENEW_PATH = "sys/leases/renew";
 const REVOKE_PATH = "sys/leases/revoke";
 
+interface RowProps {
+  id: string;
+  /** The name of the credential in the other system, if the server knows it. */
+  account?: string;
+  may: CapabilityCheck;
+  onChanged: () => void;
+}
+
 /** Renders a lease's expiry, with buttons to renew and revoke it. */
-function LeaseRow({ id, may, onChanged }: { id: string; may: CapabilityCheck; onChanged: () => void }): JSX.Element {
+function LeaseRow({ id, account, may, onChanged }: RowProps): JSX.Element {
   const query = useQuery(
     () => post<{ expire_time: string | null; renewable: boolean }>("sys/leases/lookup", { lease_id: id }),
     [id],
@@ -25,7 +33,7 @@ function LeaseRow({ id, may, onChanged }: { id: string; may: CapabilityCheck; on
   };
   return (
     <>
-      <code class="about">{id.split("/").pop()}</code>
+      <code class="about">{account ? `${account} (${id.split("/").pop()})` : id.split("/").pop()}</code>
       <QueryResult query={query}>
         {(lease) => (
           <>
@@ -60,7 +68,10 @@ export function LeaseBrowser(): JSX.Element {
   const [folder, setFolder] = useState("");
   const query = useQuery(
     async () => ({
-      names: await listKeys(`sys/leases/lookup/${encodePath(folder)}`),
+      listing: await listWithInfo<{ account: string }>(
+        `sys/leases/lookup/${encodePath(folder)}`,
+        "list=true&accounts=true",
+      ),
       may: await fetchCapabilities(RENEW_PATH, REVOKE_PATH),
     }),
     [folder],
@@ -81,9 +92,13 @@ export function LeaseBrowser(): JSX.Element {
         )}
       </p>
       <QueryResult query={query}>
-        {({ names, may }) =>
+        {({ listing: { keys: names, key_info: info }, may }) =>
           names.length ? (
-            <SearchableList items={names} label="Search leases" textOf={(name) => name}>
+            <SearchableList
+              items={names}
+              label="Search leases"
+              textOf={(name) => `${name} ${info?.[name]?.account ?? ""}`}
+            >
               {(matches) => (
                 <ul class="list wrapped">
                   {matches.map((name) => (
@@ -97,7 +112,12 @@ export function LeaseBrowser(): JSX.Element {
                           <ChevronRight />
                         </button>
                       ) : (
-                        <LeaseRow id={folder + name} may={may} onChanged={query.reload} />
+                        <LeaseRow
+                          id={folder + name}
+                          account={info?.[name]?.account}
+                          may={may}
+                          onChanged={query.reload}
+                        />
                       )}
                     </li>
                   ))}

@@ -8,7 +8,7 @@ import { QueryResult } from "../components/query-result";
 import { useQuery } from "../components/use-query";
 import { Select } from "../components/select";
 import { listMounts } from "../engines/mounts";
-import { confirmDiscarding } from "../router";
+import { confirmDiscarding, routeHref } from "../router";
 import { verbatim } from "../translation";
 import { TransitKeyCard } from "./key-card";
 import { NewKeyButton } from "./new-key";
@@ -23,10 +23,15 @@ async function listAllKeys(): Promise<{ mounts: string[]; deniedMounts: string[]
   };
 }
 
-/** Lets the user select a transit key, try its operations and manage it. */
-export function TransitPage(): JSX.Element {
+/** Lets the user select a transit key, try its operations and manage it. `path` is the key that is selected first. */
+export function TransitPage({ path }: { path: string }): JSX.Element {
   /** The mount and name of a key, which the list may not have yet. */
-  const [selectedKey, setSelectedKey] = useState("");
+  const [selectedKey, rememberKey] = useState(path);
+  const setSelectedKey = (key: string): void => {
+    rememberKey(key);
+    // A reload keeps the key. Unlike a navigation, this leaves the focus where it is.
+    history.replaceState(history.state, "", key ? routeHref("encryption", key) : routeHref("encryption"));
+  };
   /** The list has this key until it is reloaded. */
   const [deletedKey, setDeletedKey] = useState("");
   const query = useQuery(listAllKeys, []);

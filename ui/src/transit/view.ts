@@ -1,4 +1,5 @@
 import { LockKeyhole } from "lucide-preact";
+import { h } from "preact";
 import type { View } from "../view";
 import { TransitPage } from "./transit-page";
 
@@ -7,6 +8,7 @@ export const transitView: View = {
   title: "Encryption",
   icon: LockKeyhole,
   group: "",
-  page: TransitPage,
+  page: () => h(TransitPage, { path: "" }),
+  subpage: TransitPage,
   isVisible: (_, mounts) => mounts.some(({ type }) => type === "transit"),
 };

@@ -290,3 +290,18 @@ test.each(Object.entries(HEADERS))("%s CSV preserves every password, however the
     expect(skipped, variant).toEqual([]);
   }
 });
+
+test.each(["\n", "\r\n"])("splits Bitwarden's custom fields at %j", (lineBreak) => {
+  const text = `folder,name,fields,login_username,login_password\r\n,Shop,"PIN: 1234${lineBreak}Code: a: b",ann,pw\r\n`;
+  expect(fromTable(bytes(text)).items[0]?.values).toEqual({
+    username: "ann",
+    password: "pw",
+    PIN: "1234",
+    Code: "a: b",
+  });
+});
+
+test("keeps RoboForm's placeholder as a password from another product", () => {
+  const text = "name,url,username,password,note\nShop,https://shop,ann,$DefaultValue$,\n";
+  expect(fromTable(bytes(text)).items[0]?.values.password).toBe("$DefaultValue$");
+});

@@ -18,8 +18,11 @@ test.each([
   [["DB_PASSWORD", "PIN", "username"], "DB_PASSWORD"],
   [["login hint", "PIN", "username"], "PIN"],
   [["code", "username2"], "code"],
-  [["username"], "username"],
 ])("the password among %j is %s", (keys, expected) => {
   const data = Object.fromEntries(keys.map((key) => [key, "a-value-that-is-long-enough-to-be-masked"]));
   expect(primaryEntry(data)[0]).toBe(expected);
+});
+
+test.each([{ username: "ann" }, { username: "ann", notes: "in the hall" }, {}])("%j has no password", (data) => {
+  expect(() => primaryEntry(data)).toThrow("no password");
 });

@@ -188,6 +188,13 @@ async def test_leases_are_listed_as_a_tree(db):
         await db.call("list", "sys/leases/lookup/none")
 
 
+async def test_a_list_names_the_account_of_each_lease_on_request(db, monkeypatch):
+    monkeypatch.setattr("caveau.server.access.leases.lease._NAME_FIELDS", ("user",))
+    key = (await issue_lease(db)).rpartition("/")[2]
+    for path, expected in (("db/creds/web/", {key: {"account": "u1"}}), ("db", {})):
+        assert (await db.call("list", f"sys/leases/lookup/{path}", {"accounts": True})).data["key_info"] == expected
+
+
 async def test_counts_by_mount_stay_accurate_and_survive_sealing(db):
     await db.tenant.leases.index.count_all()
     ids = [await issue_lease(db, f"db/creds/r{n % 5}") for n in range(600)]

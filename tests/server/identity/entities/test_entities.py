@@ -196,3 +196,14 @@ async def test_a_persona_cannot_evade_a_rule_that_only_allows_creating_entities(
     await server.call("update", "identity/persona", {"policies": ["admin"]}, token)
     with pytest.raises(PermissionDenied, match="require update on identity/entity"):
         await server.call("update", f"identity/persona/id/{id_}", {"policies": ["admin"]}, token)
+
+
+async def test_the_list_has_the_full_names_that_the_caller_may_read(server):
+    ann, eve = [await server.entity(name, metadata={"name": f"{name} Smith"}) for name in ("ann", "eve")]
+    await server.policy(
+        "lister",
+        f'path "identity/entity/id" {{ capabilities = ["list"] }} '
+        f'path "identity/entity/id/{ann}" {{ capabilities = ["read"] }}',
+    )
+    info = (await server.call("list", "identity/entity/id", token=await server.token(["lister"]))).data["key_info"]
+    assert (info[ann]["full_name"], info[eve]) == ("ann Smith", {"name": "eve"})
